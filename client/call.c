@@ -147,6 +147,12 @@ enum kv_err call_connection_error(struct kv_client *c, const struct env_addr *no
     return router_learn_refusal(c->router, node, env_now_ns(c->env)) && !needs_node ? KV_UNAVAILABLE : err;
 }
 
+static bool is_for_one_partition(const struct kv_call *call)
+{
+    return call->wire.request.pinned && !call->attempt.is_ap && kv_op_route(call->op) == KV_CMD_ROUTE_KEYS &&
+           kv_op_key_args(kv_op_info((uint32_t)call->op), call->args, call->arg_count).count == 1;
+}
+
 static void wire_done(struct pool_call *w, enum kv_err err, const struct kv_reply *reply, const char *why)
 {
     struct kv_call *call = container_of(w, struct kv_call, wire);
@@ -186,8 +192,11 @@ static void wire_done(struct pool_call *w, enum kv_err err, const struct kv_repl
             call->level == KV_LEVEL_LINEARIZABLE)
             router_learn_leader(c->router, p->id, reply->node);
     }
-    if (reply->err == KV_NO_KEYSPACE && c->options.keyspace_name[0] != 0 && !call->renewed &&
-        !kv_op_is_directory(call->op)) {
+    /* After a restore, a node passes the request on to the partition that has the keyspace's name by now. */
+    if (reply->err == KV_OK && reply->partition != 0 && reply->partition != w->request.partition &&
+        is_for_one_partition(call))
+        router_learn_stale(c->router);
+    if (reply->err == KV_NO_KEYSPACE && !call->renewed && !kv_op_is_directory(call->op)) {
         call->renewed = call->unresolved = call->outdated = true; /* the name may be another's by now */
         call->attempt.rested = false;
         call->attempt.last_err = KV_OK;

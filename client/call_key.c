@@ -1,6 +1,6 @@
 /* Finds the keyspace of a call and encodes its key.
  * (1) A call stays unresolved, and is not sent, until a map has described its keyspace.
- * (2) A call is outdated only after a node said that its named keyspace is gone, which it believes once.
+ * (2) A call is outdated only after a node said that its keyspace is gone, which it believes once.
  * (3) A map may be stale, so only partition 0 says that a keyspace does not exist. */
 #include <assert.h>
 #include <stdio.h>
@@ -33,9 +33,9 @@ void call_key_explain(struct kv_call *call, enum kv_err err)
 const struct kv_key_rule *kv_client_rule(const struct kv_client *c)
 {
     struct kv_slice name = kv_str(c->options.keyspace_name);
-    if (name.size == 0 && c->options.keyspace == KV_KEYSPACE_DEFAULT) return &kv_key_rule_default;
     const struct kv_keyspace *k = router_keyspace(c->router, c->options.keyspace, name);
-    return k == NULL ? NULL : &k->rule;
+    if (k != NULL) return &k->rule;
+    return name.size == 0 && c->options.keyspace == KV_KEYSPACE_DEFAULT ? &kv_key_rule_default : NULL;
 }
 
 const struct kv_keyspace *kv_client_keyspace(const struct kv_client *c)

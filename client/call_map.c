@@ -121,7 +121,9 @@ static enum kv_err listing_find(struct kv_client *c)
     kv_arena_reset(&c->arena);
     enum kv_err err = kv_keyspace_list_decode(c->listing.result.value, &c->arena, &list, &count);
     for (uint32_t i = 0; err == KV_OK && i < count; i++)
-        if (c->listed_name.size == 0 && list[i].id == c->options.keyspace) return KV_OK;
+        if (c->listed_name.size == 0 &&
+            (list[i].id == c->options.keyspace || kv_keyspace_first_id(&list[i]) == c->options.keyspace))
+            return KV_OK;
     return err == KV_OK ? KV_NO_KEYSPACE : err;
 }
 

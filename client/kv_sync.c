@@ -446,7 +446,7 @@ static enum kv_err scan_begin(struct kv_scan *s, struct kv_result *out)
 {
     struct kv *kv = s->kv;
     struct kv_key from;
-    if (kv_client_rule(kv->client) == NULL) {
+    if (kv_client_keyspace(kv->client) == NULL) {
         enum kv_err err = sync_call(kv, KV_OP_KVMAP, NULL, 0, out);
         if (err != KV_OK) return err;
     }

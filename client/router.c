@@ -661,7 +661,8 @@ const struct kv_keyspace *router_keyspace(const struct router *r, uint32_t id, s
 {
     for (uint32_t i = 0; r->map != NULL && i < r->map->keyspace_count; i++) {
         const struct kv_keyspace *k = &r->map->keyspaces[i];
-        if (name.size > 0 ? kv_slice_eq(k->name, name) : k->id == id) return k;
+        bool has_id = k->based_on == 0 && (k->id == id || kv_keyspace_first_id(k) == id);
+        if (name.size > 0 ? kv_slice_eq(k->name, name) : has_id) return k;
     }
     return NULL;
 }

@@ -18,7 +18,7 @@ enum {
     KV_KEY_BYTES_MAX = KV_KEY_PREFIX_BYTES_MAX + KV_SHORT_KEY_BYTES_MAX + KV_KEY_DIGEST_BYTES,
     KV_SLOTS = 16384,
     KV_KEYSPACE_SYSTEM = 0,  /* partition 0; range partitioned, never addressed by users */
-    KV_KEYSPACE_DEFAULT = 1, /* "default": hash, 16384 slots */
+    KV_KEYSPACE_DEFAULT = 1, /* the first id of "default": hash, 16384 slots */
     KV_PARTITION_SYSTEM = 0,
     KV_PARTITIONS_DEFAULT = 8 /* of a hash keyspace that does not adapt */
 };
@@ -65,6 +65,7 @@ struct kv_key_rule {
     uint16_t rest;                 /* the bucket of labels that nobody listed, if there is one */
     const struct kv_label *labels; /* borrowed; sorted by text */
     uint32_t label_count;
+    uint32_t first_id; /* See kv_keyspace_first_id(). It lies here because struct kv_keyspace has no room in the ABI. */
 };
 /* KV_TOO_BIG: the user key; KV_NOT_FOUND: a label nobody listed. `out` is untouched then. */
 enum kv_err kv_key_encode(const struct kv_key_rule *rule, struct kv_slice user_key, struct kv_key *out);

@@ -16,7 +16,7 @@ enum { KV_DATABASE_NUMBER_MAX = 999999999 };
 /* `default` or dbN: the keyspaces that FLUSHALL covers. */
 static inline bool kv_is_plain_database(const struct kv_keyspace *k)
 {
-    return k->id == KV_KEYSPACE_DEFAULT || kv_database_number(k->name) != 0;
+    return kv_keyspace_is_default(k) || kv_database_number(k->name) != 0;
 }
 
 static inline bool kv_database_is_inherited(const struct kv_keyspace *k)

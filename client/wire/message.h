@@ -250,6 +250,16 @@ static inline void kv_keyspace_set_budget(struct kv_keyspace *k, uint64_t max_by
     k->budget_high = (uint32_t)(max_bytes >> 32);
     k->budget_low = (uint32_t)max_bytes;
 }
+/* A restore gives the name of a keyspace to other storage, which has another id. Returns the id that the name had when
+ * it was created. A request for that id reaches whichever storage has the name now. */
+static inline uint32_t kv_keyspace_first_id(const struct kv_keyspace *k)
+{
+    return k->rule.first_id != 0 ? k->rule.first_id : k->id;
+}
+static inline bool kv_keyspace_is_default(const struct kv_keyspace *k)
+{
+    return kv_slice_eq(k->name, kv_str("default"));
+}
 static inline bool kv_keyspace_may_adapt(const struct kv_keyspace *k)
 {
     return k->kind == KV_KEY_HASH && k->mode == KV_MODE_CP;

@@ -78,6 +78,8 @@ Kv__Wire__Keyspace *message_from_keyspace(const struct kv_keyspace *k, struct kv
     m->eviction = m->has_later_eviction ? KV_EVICTION_TTL : k->eviction;
     m->has_based_on = k->based_on != 0;
     m->based_on = k->based_on;
+    m->has_first_id = k->rule.first_id != 0;
+    m->first_id = k->rule.first_id;
     m->has_former_replicas = k->former_replicas != 0;
     m->former_replicas = k->former_replicas;
     m->has_partitions = k->partitions != 0;
@@ -158,7 +160,8 @@ enum kv_err kv_keyspace_rule(struct kv_keyspace *k, struct kv_arena *arena)
                                    .has_rest = k->default_group.size > 0,
                                    .rest = k->rest,
                                    .labels = labels,
-                                   .label_count = count};
+                                   .label_count = count,
+                                   .first_id = k->rule.first_id};
     for (uint32_t i = 1; i < count; i++)
         if (kv_slice_eq(labels[i - 1].text, labels[i].text)) return KV_CONFLICT;
     return KV_OK;
@@ -222,6 +225,7 @@ enum kv_err message_to_keyspace(const Kv__Wire__Keyspace *m, struct kv_arena *ar
                                 .allows_flushall = m->allows_flushall,
                                 .eviction = eviction_of(m),
                                 .based_on = m->based_on,
+                                .rule.first_id = m->first_id,
                                 .former_replicas = (uint8_t)m->former_replicas,
                                 .partitions = m->partitions,
                                 .first_partition = m->first_partition,

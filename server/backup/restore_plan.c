@@ -22,7 +22,7 @@ struct kv_keyspace restore_definition(const struct kv_keyspace *saved, uint32_t 
     k.id = k.first_partition = k.node_count = 0;
     k.has_stores = false;
     k.feed_ms = k.feed_version = 0;
-    k.database = k.former_database = k.based_on = 0;
+    k.database = k.former_database = k.based_on = k.rule.first_id = 0;
     k.is_protected = k.allows_flushall = k.is_born_held = false;
     kv_keyspace_set_budget(&k, 0); /* until its keys are loaded */
     k.eviction = KV_EVICTION_NONE;
@@ -36,7 +36,7 @@ struct kv_keyspace restore_definition(const struct kv_keyspace *saved, uint32_t 
 struct kv_keyspace restore_default_alteration(const struct kv_keyspace *present, uint32_t replicas,
                                               const struct kv_keyspace *fitted)
 {
-    assert(present->id == KV_KEYSPACE_DEFAULT && present->replicas == 0);
+    assert(kv_keyspace_is_default(present) && present->replicas == 0);
     struct kv_keyspace k = *present;
     k.based_on = kv_keyspace_digest(present);
     k.idempotency_retention_ms = fitted->idempotency_retention_ms;

@@ -35,6 +35,7 @@ static const struct catalog_class {
     {EXEC_ROW_HIDDEN, STATE_LEFT_OUT},
     {EXEC_ROW_RESTORES, STATE_LEFT_OUT},
     {EXEC_ROW_IDS, STATE_LEFT_OUT},
+    {EXEC_ROW_UNDO, STATE_LEFT_OUT},
     {EXEC_ROW_NODES, STATE_LEFT_OUT},
     {"n/", STATE_LEFT_OUT},
     {"t/", STATE_LEFT_OUT},

@@ -15,7 +15,7 @@
  * after a restart or a snapshot. */
 struct keyspaces {
     struct kv_arena memory;   /* of the list */
-    struct kv_keyspace *list; /* by id; [0] is `default` */
+    struct kv_keyspace *list; /* `default`, and then the others by id */
     uint32_t count, next_id;
     uint64_t directory; /* index of the entry that changed it last */
     bool known;         /* from a replica of partition 0, or told */
@@ -108,7 +108,7 @@ static enum kv_err rows_read(struct worker *w, struct keyspaces *into)
         infer_first_replicas(w, k, k->id + 1 == next && v.version_index == created_index);
         into->count++;
     }
-    qsort(into->list, into->count, sizeof *into->list, id_order);
+    qsort(into->list + 1, into->count - 1, sizeof *into->list, id_order);
     into->next_id = (uint32_t)next;
     into->directory = names.version_index;
     return KV_OK;
@@ -220,7 +220,7 @@ void keyspaces_learn(struct worker *w, const struct peer_directory *d)
         struct kv_slice bytes = kv_arena_copy(&fresh.memory, d->keyspaces[i]);
         struct kv_keyspace *next = &fresh.list[fresh.count];
         good = bytes.data != NULL && kv_keyspace_decode(bytes, &fresh.memory, next) == KV_OK;
-        if (good && next->id == KV_KEYSPACE_DEFAULT) fresh.list[0] = *next;
+        if (good && kv_keyspace_is_default(next)) fresh.list[0] = *next;
         else fresh.count++;
     }
     if (!good) {
@@ -239,7 +239,8 @@ bool keyspaces_are_known(const struct worker *w)
 const struct kv_keyspace *keyspaces_find(const struct worker *w, uint32_t id)
 {
     const struct keyspaces *k = w->keyspaces;
-    uint32_t low = 0, high = k->count;
+    uint32_t low = 1, high = k->count;
+    if (k->list[0].id == id) return &k->list[0];
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
         if (k->list[middle].id == id) return &k->list[middle];
@@ -256,6 +257,35 @@ const struct kv_keyspace *keyspaces_named(const struct worker *w, struct kv_slic
     return NULL;
 }
 
+const struct kv_keyspace *keyspaces_default(const struct worker *w)
+{
+    return &w->keyspaces->list[0];
+}
+
+const struct kv_keyspace *keyspaces_current(const struct worker *w, uint32_t id)
+{
+    if (id == KV_KEYSPACE_DEFAULT) return keyspaces_default(w);
+    const struct kv_keyspace *k = keyspaces_find(w, id), *all = w->keyspaces->list;
+    if (k != nullptr && k->based_on == 0) return k;
+    uint32_t first_id = k != nullptr ? kv_keyspace_first_id(k) : id;
+    for (const struct kv_keyspace *each = all; each < all + w->keyspaces->count; each++)
+        if (each->based_on == 0 && kv_keyspace_first_id(each) == first_id) return each;
+    /* Below feature level 7, a replaced AP keyspace only points to its successor. */
+    return k != nullptr && k->rule.first_id == 0 ? keyspaces_current(w, k->based_on) : nullptr;
+}
+
+uint32_t keyspaces_current_id(const struct worker *w, uint32_t id)
+{
+    const struct kv_keyspace *k = keyspaces_current(w, id);
+    return k != nullptr ? k->id : id;
+}
+
+uint32_t keyspaces_first_id(const struct worker *w, uint32_t id)
+{
+    const struct kv_keyspace *k = keyspaces_current(w, id);
+    return k != nullptr ? kv_keyspace_first_id(k) : id;
+}
+
 bool keyspaces_is_ap(const struct worker *w, uint32_t id)
 {
     const struct kv_keyspace *k = keyspaces_find(w, id);
@@ -264,7 +294,7 @@ bool keyspaces_is_ap(const struct worker *w, uint32_t id)
 
 bool keyspaces_is_hidden(const struct worker *w, uint32_t id)
 {
-    return id != KV_KEYSPACE_DEFAULT && keyspace_is_hidden(keyspaces_find(w, id));
+    return keyspace_is_hidden(keyspaces_find(w, id));
 }
 
 bool keyspaces_is_adaptive(const struct worker *w, uint32_t id)
@@ -297,7 +327,7 @@ bool keyspaces_trust_numbers(const struct worker *w)
 
 bool keyspaces_is_gone(const struct worker *w, uint32_t id)
 {
-    return id >= EXEC_KEYSPACE_FIRST && id < w->keyspaces->next_id && keyspaces_find(w, id) == NULL;
+    return id != KV_KEYSPACE_SYSTEM && id < w->keyspaces->next_id && keyspaces_find(w, id) == NULL;
 }
 
 const struct kv_keyspace *keyspaces_all(const struct worker *w, uint32_t *count, uint64_t *directory)

@@ -26,6 +26,13 @@ bool keyspaces_are_known(const struct worker *w);
 /* Valid until the next load; NULL: none that this node knows of. */
 const struct kv_keyspace *keyspaces_find(const struct worker *w, uint32_t id);
 const struct kv_keyspace *keyspaces_named(const struct worker *w, struct kv_slice name);
+const struct kv_keyspace *keyspaces_default(const struct worker *w); /* never NULL */
+/* Returns the storage that has the name now, for any id that the name has had (kv_keyspace_first_id()). What outlasts
+ * a request keeps the first id, since a later one is forgotten when its storage is deleted. */
+const struct kv_keyspace *keyspaces_current(const struct worker *w, uint32_t id);
+/* These two return `id` itself if it is not known. */
+uint32_t keyspaces_current_id(const struct worker *w, uint32_t id);
+uint32_t keyspaces_first_id(const struct worker *w, uint32_t id);
 bool keyspaces_is_ap(const struct worker *w, uint32_t id);   /* false also if it is not known */
 bool keyspaces_is_adaptive(const struct worker *w, uint32_t id); /* likewise */
 bool keyspaces_is_hidden(const struct worker *w, uint32_t id);   /* likewise: it is a restore's */

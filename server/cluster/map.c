@@ -233,6 +233,7 @@ void map_settle(struct worker *w)
     if (ranges == NULL) abort(); /* nothing could be found any more; the log replays all of it */
     w->map->ranges = ranges;
     w->map->range_count = 0;
+    w->map->slots_keyspace = keyspaces_default(w)->id;
     memset(w->map->slots, 0, sizeof w->map->slots);
     uint32_t cursor = 0;
     uint16_t colours = 0; /* at most one a slot */
@@ -252,7 +253,7 @@ void map_settle(struct worker *w)
     for (uint32_t i = 0; i < w->map->range_count; i++) {
         struct partition *p = ranges[i];
         const struct descriptor *d = map_descriptor(p);
-        if (d->kind != DESCRIPTOR_HASH || d->keyspace != KV_KEYSPACE_DEFAULT || colours == KV_SLOTS) continue;
+        if (d->kind != DESCRIPTOR_HASH || d->keyspace != w->map->slots_keyspace || colours == KV_SLOTS) continue;
         w->map->slot_partitions[++colours] = p;
         paint_slots(w, colours, d);
     }
@@ -442,7 +443,7 @@ void map_learn_leader(struct worker *w, uint32_t id, uint32_t leader)
 void map_forget(struct worker *w)
 {
     uint32_t cursor = 0;
-    bool any = false;
+    bool any = w->map->slots_keyspace != 0 && w->map->slots_keyspace != keyspaces_default(w)->id;
     uint64_t id;
     void *v;
     while (kv_map_next(&w->map->partitions, &cursor, &id, &v)) {

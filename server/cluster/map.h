@@ -77,6 +77,7 @@ struct shard_map { /* worker.map */
     struct partition *slot_partitions[KV_SLOTS + 1]; /* [0]: NULL, none known; a partition has a slot at least */
     struct partition **ranges;                       /* all whose ranges are known, by their start */
     uint32_t range_count;
+    uint32_t slots_keyspace; /* the id that `default` had when the tables of slots were made */
     bool is_stale; /* the above is to be made anew */
     uint64_t generation; /* It counts the times that it was. */
 };

@@ -28,6 +28,7 @@ uint32_t owners_followers(const struct worker *w, uint32_t keyspace)
 {
     uint32_t fewest = UINT32_MAX;
     const struct partition *p;
+    keyspace = keyspaces_current_id(w, keyspace);
     for (uint32_t i = 0; (p = map_at(w, i)) != nullptr; i++) {
         const struct descriptor *d = p->keyspace == keyspace ? map_descriptor(p) : nullptr;
         if (d == nullptr || map_has_ended(w, p->id)) continue;

@@ -61,7 +61,7 @@ bool entry_is_stale(const struct descriptor *d, const struct command *c)
 
 void entry_execute_begin(const struct entry *e)
 {
-    e->x->version = (struct kv_version){e->descriptor->range_epoch, e->index};
+    e->x->version = (struct kv_version){descriptor_version_epoch(e->descriptor), e->index};
     e->x->seed = exec_seed_of_entry(e->index, e->command->stamp_ms);
 }
 

@@ -45,7 +45,7 @@ bool command_adds_data(enum kv_op op, const struct kv_slice *args, uint32_t arg_
     const struct kv_op_info *info = kv_op_info(op);
     if (info->key_last == KV_KEYS_RADIUS) return kv_op_key_args(info, args, arg_count).count > 1; /* it stores */
     if (op == KV_OP_XGROUP) return !is_word(args[0], "destroy") && !is_word(args[0], "delconsumer");
-    if (op == KV_OP_ARCHIVELOAD && arg_count == 4) return changes_add_data(args[3]);
+    if (op == KV_OP_ARCHIVELOAD && arg_count >= 4) return changes_add_data(args[3]);
     if (op == KV_OP_JOBOPEN) return is_word(args[0], kv_job_kind_text(KV_JOB_SAGA));
     if (op == KV_OP_TXN && arg_count == 2) return txn_adds_data(args[1], command_adds_data);
     if (op == KV_OP_TXBATCH) return !txn_batch_header_parse(args[TXN_BATCH_HEADER], &batch) || batch.adds_data;

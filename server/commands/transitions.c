@@ -203,6 +203,7 @@ enum kv_err transition_absorb(const struct descriptor *now, const struct command
     next->merge_done = merge;
     next->merge_index = index;
     if (right->hold > next->hold) next->hold = right->hold;
+    if (right->version_base > next->version_base) next->version_base = right->version_base;
     if (right->feature > next->feature) next->feature = right->feature;
     return KV_OK;
 }

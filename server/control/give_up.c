@@ -81,6 +81,7 @@ static struct descriptor successor_plan(const struct worker *w, const struct kv_
                            .to = lost->to,
                            .range_epoch = lost->range_epoch + OWNER_SUCCESSOR_EPOCHS,
                            .to_epoch = lost->range_epoch + OWNER_SUCCESSOR_EPOCHS,
+                           .version_base = lost->version_base,
                            .conf_epoch = 1,
                            .hold = HOLD_OF_SUCCESSOR,
                            .value_bytes_max = lost->value_bytes_max,

@@ -134,7 +134,8 @@ void jobs_drive_saga(struct jobs *jobs, struct run *run, const struct kv_job *j,
     if (kv_saga_decode(j->saga, &jobs->arena, &saga) != KV_OK) return;
     assert(is_compensating(j) ? j->done > 0 && j->done <= saga.step_count : j->done < saga.step_count);
     const struct kv_saga_step *step = &saga.steps[is_compensating(j) ? j->done - 1 : j->done];
-    bool is_dropped = keyspaces_is_gone(jobs->w, step->keyspace);
+    uint32_t keyspace = keyspaces_current_id(jobs->w, step->keyspace);
+    bool is_dropped = keyspaces_is_gone(jobs->w, keyspace);
     if (is_compensating(j)) {
         if (is_dropped || step->compensation.size == 0) s->outcome = SAGA_APPLIED; /* nothing to undo */
     } else if (is_dropped && s->outcome == SAGA_UNKNOWN) {
@@ -153,8 +154,7 @@ void jobs_drive_saga(struct jobs *jobs, struct run *run, const struct kv_job *j,
         return;
     }
     if (run->err != KV_OK && j->error == KV_OK) jobs_step(jobs, run, j, j->done, j->total, "steps", run->note);
-    if (!run->asks)
-        send_transaction(jobs, run, j, step->keyspace, is_compensating(j) ? step->compensation : step->action);
+    if (!run->asks) send_transaction(jobs, run, j, keyspace, is_compensating(j) ? step->compensation : step->action);
 }
 
 /* ---- admission ---- */
@@ -180,7 +180,7 @@ static enum kv_err check_transaction(const struct worker *w, const struct kv_key
 
 static enum kv_err check_step(const struct worker *w, const struct kv_saga_step *step, char *why, size_t size)
 {
-    const struct kv_keyspace *k = keyspaces_find(w, step->keyspace);
+    const struct kv_keyspace *k = keyspaces_current(w, step->keyspace);
     if (k == NULL || k->mode == KV_MODE_AP) {
         (void)snprintf(why, size, k == NULL ? "its keyspace does not exist" : "an AP keyspace has no transactions");
         return KV_BAD_ARGUMENT;

@@ -203,7 +203,7 @@ static bool map_shows_begun(const struct worker *w, const struct descriptor *fir
 static bool may_offer(const struct worker *w, const struct kv_keyspace *k, uint64_t now_ns)
 {
     const struct control *c = w->control;
-    uint32_t replicas = k->replicas < k->first_replicas ? k->replicas : k->first_replicas;
+    uint32_t replicas = k->replicas != 0 && k->replicas < k->first_replicas ? k->replicas : k->first_replicas;
     assert(replicas >= 1 && replicas <= KV_REPLICAS_MAX);
     return ownership_is_adopted(w) || k->id >= c->first_own_keyspace ||
            now_ns - c->unlinked_ns[(replicas - 1) / 2] > w->config->coordinator_settle;

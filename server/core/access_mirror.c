@@ -41,3 +41,28 @@ bool access_mirror(struct access_table *own, const struct access_table *before, 
         if (lacks_user(own, &own->rows[i])) access_table_remove(own, &own->rows[i]);
     return true;
 }
+
+static bool has_row(const struct access_table *t, const struct access_row *row)
+{
+    const struct access_row *found = access_table_find(t, row->kind, row->words[0], row->words[1]);
+    for (uint32_t i = 0; found != nullptr && i < ACCESS_WORDS_MAX && row->words[i] != nullptr; i++)
+        if (found->words[i] == nullptr || strcmp(found->words[i], row->words[i]) != 0) return false;
+    return found != nullptr;
+}
+
+bool access_revert(struct access_table *own, const struct access_table *before, const struct access_table *after)
+{
+    for (const struct access_row *row = before->rows; row < before->rows + before->count; row++) {
+        const struct access_row *changed = access_table_find(after, row->kind, row->words[0], row->words[1]);
+        bool is_as_left = changed != nullptr ? has_row(own, changed) : !has_key_of(own, row);
+        if (is_as_left && is_mirrored(row) && !is_in_files(own, row) && !access_table_put(own, *row)) return false;
+    }
+    for (uint32_t i = own->count; i-- > 0;) {
+        const struct access_row *row = &own->rows[i];
+        if (row->kind != ACCESS_ROW_CLOSED && is_mirrored(row) && !has_key_of(before, row) && has_row(after, row))
+            access_table_remove(own, row);
+    }
+    for (uint32_t i = own->count; i-- > 0;)
+        if (lacks_user(own, &own->rows[i])) access_table_remove(own, &own->rows[i]);
+    return true;
+}

@@ -12,4 +12,8 @@
  * `own` borrows words from `source`. False: out of memory. */
 [[nodiscard]] bool access_mirror(struct access_table *own, const struct access_table *before,
                                  const struct access_table *source);
+/* Takes the changes from `before` to `after` back in `own`, except in rows that have changed again since. (3) and (4)
+ * hold too. `own` borrows words from `before`. False: out of memory. */
+[[nodiscard]] bool access_revert(struct access_table *own, const struct access_table *before,
+                                 const struct access_table *after);
 #endif

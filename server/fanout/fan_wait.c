@@ -31,7 +31,7 @@ static void wait_prepare(struct fan *f)
 static bool is_live(const struct worker *w, const struct partition *p)
 {
     return p != NULL && map_descriptor(p) != NULL && !map_has_ended(w, p->id) &&
-           !keyspaces_is_gone(w, map_descriptor(p)->keyspace);
+           !keyspaces_is_gone(w, map_descriptor(p)->keyspace) && !keyspaces_is_hidden(w, map_descriptor(p)->keyspace);
 }
 
 static bool holds_user_writes(const struct worker *w, const struct partition *p, uint32_t keyspace)
@@ -40,7 +40,7 @@ static bool holds_user_writes(const struct worker *w, const struct partition *p,
            (keyspace == 0 || map_descriptor(p)->keyspace == keyspace);
 }
 
-/* Sends one part to each CP partition of users. A keyspace that has been dropped or replaced narrows nothing. */
+/* Sends one part to each CP partition of users. A keyspace that has been dropped narrows nothing. */
 static void fan_await_all(struct request *r, const struct kv_key_rule *rule)
 {
     struct worker *w = r->w;
@@ -48,8 +48,9 @@ static void fan_await_all(struct request *r, const struct kv_key_rule *rule)
     int64_t number = 0;
     const struct partition *p;
     if (r->body.arg_count % 2 != 0) (void)kv_parse_i64(r->body.args[r->body.arg_count - 1], &number);
-    for (uint32_t i = 0; number <= UINT32_MAX && (p = map_at(w, i)) != nullptr; i++)
-        if (holds_user_writes(w, p, (uint32_t)number)) keyspace = (uint32_t)number;
+    uint32_t named = number <= UINT32_MAX ? keyspaces_current_id(w, (uint32_t)number) : 0;
+    for (uint32_t i = 0; (p = map_at(w, i)) != nullptr; i++)
+        if (holds_user_writes(w, p, named)) keyspace = named;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) count += holds_user_writes(w, p, keyspace);
     if (count == 0) {
         request_absent(r);

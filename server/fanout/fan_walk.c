@@ -60,7 +60,7 @@ static void begin_led(struct fan_part *p, uint32_t slot)
         while (slot < KV_SLOTS && map_slot(w, slot) == other);
     }
     if (slot == KV_SLOTS) return;
-    kv_key_slot_start(KV_KEYSPACE_DEFAULT, (uint16_t)slot, &p->from);
+    kv_key_slot_start(w->map->slots_keyspace, (uint16_t)slot, &p->from);
     p->to = map_descriptor(map_slot(w, slot))->to;
 }
 
@@ -353,8 +353,8 @@ void fan_slot(struct request *r, const struct kv_key_rule *rule, enum fan_walk w
     struct fan *f = fan_make(r, rule, 1);
     if (f == NULL) return;
     f->walk = walk;
-    kv_key_slot_start(KV_KEYSPACE_DEFAULT, slot, &f->parts[0].from);
-    kv_key_slot_start(KV_KEYSPACE_DEFAULT, (uint16_t)(slot + 1), &f->parts[0].to);
+    kv_key_slot_start(rule->keyspace, slot, &f->parts[0].from);
+    kv_key_slot_start(rule->keyspace, (uint16_t)(slot + 1), &f->parts[0].to);
     fan_send(f);
 }
 

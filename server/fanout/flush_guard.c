@@ -127,7 +127,7 @@ static const char *why_spared(const struct request *r, const struct kv_keyspace 
     if (r->is_trial)
         return "another database has keys, which a transaction or script cannot delete; next: FLUSHDB, or FLUSHALL "
                "outside it";
-    if (!keyspaces_find(r->w, KV_KEYSPACE_DEFAULT)->allows_flushall)
+    if (!keyspaces_default(r->w)->allows_flushall)
         return "another database has keys, which FLUSHALL spared before kvd 0.4.0; next: FLUSHDB, or kvctl keyspace "
                "alter default --flushall allow";
     return other->mode == KV_MODE_AP ? "another database has keys in an AP keyspace, which cannot be flushed" : NULL;

@@ -40,7 +40,7 @@ static uint32_t first_slot(const struct partition *p)
 static uint32_t end_slot(const struct partition *p)
 {
     struct kv_slice to = kv_key_slice(&map_descriptor(p)->to);
-    bool is_inside = to.size >= KV_KEY_PREFIX_BYTES_MAX && kv_key_keyspace(to) == KV_KEYSPACE_DEFAULT;
+    bool is_inside = to.size >= KV_KEY_PREFIX_BYTES_MAX && kv_key_keyspace(to) == map_descriptor(p)->keyspace;
     return is_inside && kv_key_slot(to) < KV_SLOTS ? kv_key_slot(to) : KV_SLOTS;
 }
 

@@ -85,6 +85,7 @@ void changes_observe(const struct applying *a)
     if (!changes_are_wanted(g->w, CHANGES_EVENTS | CHANGES_KEYS) || !is_recorded_here(g, a->term)) return;
     struct kv_map latest = {0};
     bool flushes = a->index == g->lead_index || g->descriptor.range_epoch != a->range_epoch_before;
+    flushes |= a->command->op == KV_OP_ARCHIVELOAD && hold_is_retired(g->descriptor.hold);
     for (uint32_t i = 0; i < x->op_count; i++) {
         if (x->ops[i].row.class != STORE_DATA || a->is_upkeep) continue;
         if (x->ops[i].kind == STORE_DELETE_RANGE) flushes = true;

@@ -44,7 +44,7 @@ static bool is_settled(const struct changes *c, uint32_t node, uint32_t interest
 
 static void deliver(struct worker *w, uint32_t source, const struct change_record *record)
 {
-    struct pubsub_change m = {.message = {.keyspace = record->keyspace, .payload = record->data},
+    struct pubsub_change m = {.message = {.keyspace = keyspaces_first_id(w, record->keyspace), .payload = record->data},
                               .partition = record->place,
                               .index = record->index,
                               .is_flush = record->kind == CHANGE_FLUSH};

@@ -24,17 +24,18 @@ static void publish(struct worker *w, const struct change_record *record, const 
     struct kv_buf *channel = &w->changes->channel;
     kv_buf_clear(channel);
     if (record->place == KV_DATABASE_NONE) {
-        const struct kv_keyspace *k = keyspaces_find(w, record->keyspace);
+        const struct kv_keyspace *k = keyspaces_current(w, record->keyspace);
         if (k == NULL) return;
         kv_buf_printf(channel, "__%s@%.*s__:", family, (int)k->name.size, (const char *)k->name.data);
     } else {
         kv_buf_printf(channel, "__%s@%u__:", family, record->place);
     }
     kv_buf_append_slice(channel, suffix);
-    struct pubsub_message m = {.keyspace = record->keyspace, .channel = kv_buf_slice(channel), .payload = payload};
+    uint32_t first_id = keyspaces_first_id(w, record->keyspace);
+    struct pubsub_message m = {.keyspace = first_id, .channel = kv_buf_slice(channel), .payload = payload};
     if (channel->failed) return;
     pubsub_deliver_event(w, &m, is_own);
-    if (record->keyspace == KV_KEYSPACE_DEFAULT || !pubsub_has_own_zero(w)) return;
+    if (first_id == KV_KEYSPACE_DEFAULT || !pubsub_has_own_zero(w)) return;
     struct kv_buf of_zero = {};
     kv_buf_printf(&of_zero, "__%s@0__:", family);
     kv_buf_append_slice(&of_zero, suffix);

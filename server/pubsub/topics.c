@@ -325,7 +325,7 @@ static bool is_for_other_database(const struct subscriber *s, const struct pubsu
 {
     const struct pubsub *p = s->w->pubsub;
     if (p->original == nullptr) return p->is_event && has_own_zero(s) && m->keyspace == KV_KEYSPACE_DEFAULT;
-    const struct kv_keyspace *k = has_own_zero(s) ? keyspaces_find(s->w, m->keyspace) : nullptr;
+    const struct kv_keyspace *k = has_own_zero(s) ? keyspaces_current(s->w, m->keyspace) : nullptr;
     return k == nullptr || !kv_slice_eq(k->name, kv_str(s->own_zero));
 }
 

@@ -11,7 +11,7 @@
 static uint64_t queue_of(struct worker *w, const struct kv_request *body)
 {
     bool is_ap = body->keyspace != KV_KEYSPACE_DEFAULT && keyspaces_is_ap(w, body->keyspace);
-    bool is_by_partition = body->order == KV_ORDER_PARTITION && body->keyspace == KV_KEYSPACE_DEFAULT;
+    bool is_by_partition = body->order == KV_ORDER_PARTITION && body->keyspace == keyspaces_default(w)->id;
     if (!is_ap && !is_by_partition) return 0;
     if (kv_op_route(body->op) == KV_CMD_ROUTE_TXN || kv_op_has(body->op, KV_CMD_PATTERNS)) return 0;
     struct kv_keys keys = kv_op_key_args(kv_op_info(body->op), body->args, body->arg_count);
@@ -19,7 +19,8 @@ static uint64_t queue_of(struct worker *w, const struct kv_request *body)
     if (is_ap) return keys.count == 1 ? kv_hash64(kv_keys_at(&keys, 0), body->keyspace) | UINT64_C(1) << 63 : 0;
     if (w->map->is_stale) map_settle(w);
     const struct partition *p = map_slot(w, kv_slot(kv_keys_at(&keys, 0)));
-    return p == nullptr || (keys.count > 1 && request_spans_partitions(w, body, &kv_key_rule_default)) ? 0 : p->id;
+    return p == nullptr || (keys.count > 1 && request_spans_partitions(w, body, &keyspaces_default(w)->rule)) ? 0
+                                                                                                              : p->id;
 }
 
 /* After a split or a merge, a key's earlier requests may be in the queue of its former partition. */

@@ -20,6 +20,7 @@ bool reach_has_majority(const struct worker *w, const struct partition *p)
 bool reach_serves(const struct worker *w, uint32_t keyspace)
 {
     const struct partition *p;
+    keyspace = keyspaces_current_id(w, keyspace);
     if (keyspaces_is_ap(w, keyspace)) return true;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++)
         if (p->keyspace == keyspace && reach_has_majority(w, p)) return true;
@@ -30,7 +31,7 @@ static bool serves_all_of_default(const struct worker *w)
 {
     const struct partition *p;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++)
-        if (p->keyspace == KV_KEYSPACE_DEFAULT && !reach_has_majority(w, p)) return false;
+        if (p->keyspace == keyspaces_default(w)->id && !reach_has_majority(w, p)) return false;
     return true;
 }
 

@@ -13,9 +13,9 @@ static const struct kv_key_rule *rule_of(struct request *r)
 {
     struct worker *w = r->w;
     char text[80];
-    if (r->body.keyspace == KV_KEYSPACE_DEFAULT) return &kv_key_rule_default;
+    if (r->body.keyspace == KV_KEYSPACE_DEFAULT) return &kv_key_rule_default; /* Internal requests name it for any. */
     const struct kv_keyspace *k = keyspaces_find(w, r->body.keyspace);
-    if (k != nullptr && (k->based_on == 0 || r->internal)) return &k->rule;
+    if (k != nullptr && (k->based_on == 0 || r->internal || k->mode == KV_MODE_CP)) return &k->rule;
     if (k != nullptr) {
         request_fail(r, KV_NO_KEYSPACE, "a restore has replaced it");
         return nullptr;
@@ -42,7 +42,7 @@ static bool refuse_unfit_for_ap(struct request *r, const struct kv_op_info *info
 
 bool request_has_one_partition(const struct worker *w, const struct kv_key_rule *rule)
 {
-    const struct partition *first = rule == &kv_key_rule_default ? map_slot(w, 0) : nullptr;
+    const struct partition *first = rule->keyspace == w->map->slots_keyspace ? map_slot(w, 0) : nullptr;
     return first != nullptr && first == map_slot(w, KV_SLOTS - 1); /* A partition is a range of slots. */
 }
 

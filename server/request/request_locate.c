@@ -11,7 +11,7 @@
 
 struct partition *request_partition(const struct worker *w, struct kv_slice encoded)
 {
-    bool has_slot = encoded.size >= KV_KEY_PREFIX_BYTES_MAX && kv_key_keyspace(encoded) == KV_KEYSPACE_DEFAULT &&
+    bool has_slot = encoded.size >= KV_KEY_PREFIX_BYTES_MAX && kv_key_keyspace(encoded) == w->map->slots_keyspace &&
                     kv_key_slot(encoded) < KV_SLOTS;
     return has_slot ? map_slot(w, kv_key_slot(encoded)) : map_find(w, encoded);
 }
@@ -19,7 +19,7 @@ struct partition *request_partition(const struct worker *w, struct kv_slice enco
 enum kv_err request_partition_of(const struct worker *w, const struct kv_key_rule *rule, struct kv_slice key,
                                  struct partition **out)
 {
-    if (rule == &kv_key_rule_default) {
+    if (rule->keyspace == w->map->slots_keyspace) {
         if (key.size > KV_USER_KEY_BYTES_MAX) return KV_TOO_BIG;
         *out = map_slot(w, kv_slot(key));
         kv_prefetch(*out); /* It is rarely in the cache. */

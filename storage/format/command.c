@@ -73,6 +73,8 @@ void descriptor_encode(const struct descriptor *d, struct kv_buf *out)
     m.archive_clock = d->archive_clock;
     m.has_hold = d->hold != 0;
     m.hold = d->hold;
+    m.has_version_base = d->version_base != 0;
+    m.version_base = d->version_base;
     size_t size = kv__store__descriptor__get_packed_size(&m);
     uint8_t *into = kv_buf_reserve(out, size);
     if (into == NULL) return;
@@ -121,6 +123,7 @@ static enum kv_err descriptor_from(const Kv__Store__Descriptor *m, struct descri
         .feed_version = m->feed_version,
         .archive_clock = m->archive_clock,
         .hold = m->hold,
+        .version_base = m->version_base,
     };
     for (uint32_t i = 0; i < out->replica_count; i++) {
         const Kv__Store__Replica *r = m->replicas[i];

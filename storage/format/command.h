@@ -68,6 +68,7 @@ struct descriptor {         /* what each write looks at comes last: what its own
     uint32_t first_partitions; /* of partition 0; 0 means KV_PARTITIONS_DEFAULT: descriptor_first_partitions() */
     struct descriptor_replica replicas[DESCRIPTOR_REPLICAS_MAX];
 
+    uint32_t version_base;          /* descriptor_version_epoch() */
     uint64_t archive_clock;         /* the generation of its archive stream, and the time at which its segment began */
     uint64_t hold;                  /* server/core/archive_hold.h; 0: no restore ever held it */
     uint64_t feed_version, feed_ms; /* the keyspace's, as last logged here; feed_ms 0: no change feed */
@@ -76,6 +77,12 @@ struct descriptor {         /* what each write looks at comes last: what its own
     enum descriptor_kind kind;
     uint32_t range_epoch, replica_count, value_bytes_max;
 };
+/* Returns the epoch in the versions of the partition's next writes. A split or a merge raises it by the range epoch,
+ * and a restore or a standby's load by the base. */
+static inline uint32_t descriptor_version_epoch(const struct descriptor *d)
+{
+    return d->version_base + d->range_epoch;
+}
 static_assert((int)DESCRIPTOR_RANGE == KV_KEY_RANGE && (int)DESCRIPTOR_HASH == KV_KEY_HASH &&
                   (int)DESCRIPTOR_LIST == KV_KEY_LIST,
               "one numbering");

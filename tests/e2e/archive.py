@@ -203,18 +203,17 @@ def a_drop_needs_the_archive():
 
 
 def a_killed_swap_ends_by_itself():
-    """kvctl is killed once the keyspace `half` refuses commands."""
+    """kvctl is killed once the cluster has taken the restore over."""
     archived()
     kvctl("keyspace", "create", "half", "--partition", "hash:2")
     words = "backup", "restore", DEST, "--keyspace", "default", "--as", "half"
     half = connect("half")
 
-    def is_loading():
-        return refuses(lambda: half.eval_ro("return redis.call('get', KEYS[1])", 1, "a"), redis.BusyLoadingError)
-
     def attempt():
+        done = kvctl("backup", "restores").count(" done ")
         process = start(*words, "--force")
-        while process.poll() is None and not is_loading():
+        while process.poll() is None and "swapping" not in (said := kvctl("backup", "restores")) and \
+                said.count(" done ") == done:
             pass
         is_running = process.poll() is None
         kill(process)
@@ -296,8 +295,17 @@ def a_standby_follows():
     kvctl("backup", "restore", DEST, "--at", swap["before"], "--keyspace", "default", "--as", "replaced")
     assert contents(connect("replaced")) == replaced
     kvctl("keyspace", "drop", "replaced", "--yes", "replaced")
-    during = datetime.fromisoformat(swap["before"][:-1] + "+00:00") + timedelta(milliseconds=1)
-    kvctl("backup", "restore", DEST, "--at", during.isoformat(), "--force", code=4, says="itself being restored")
+    after = datetime.fromisoformat(swap["before"][:-1] + "+00:00") + timedelta(milliseconds=1)
+    kvctl("backup", "restore", DEST, "--at", after.isoformat(), "--keyspace", "default", "--as", "swapped")
+    assert contents(connect("swapped")) == contents(connect())
+    kvctl("keyspace", "drop", "swapped", "--yes", "swapped")
+    restores = map(json.loads, kvctl("backup", "restores", "-o", "json").splitlines())
+    own = next(each for each in restores if each["keyspaces"] == ["default"] and each["since"] > moment)
+    kvctl("backup", "undo", own["restore"])
+    assert contents(connect()) == replaced
+    until("the standby follows the undo", lambda: archived() and is_mirrored("default"))
+    kvctl("backup", "verify", DEST)
+    assert "kvd-restore" not in kvctl("backup", "list", DEST)
     return follower
 
 
@@ -438,8 +446,6 @@ def a_survivor_has_what_was_replayed():
     words = "backup", "restore", "s3://bucket/site", "--key-file", ROOT / "archive.key", "--keyspace", "default", "--as"
     kvctl(*words, "replayed")
     kvctl(*words, "replayed", "--force")  # the replaced keys are hidden, and no backup holds them
-    loaded = f"kvd-restore.{json.loads(kvctl('backup', 'restores', '-o', 'json').splitlines()[-1])['restore']}.1 "
-    until("its source is dropped", lambda: loaded not in kvctl("status"))
     subprocess.run(["tools/cluster", "kill", "all", "--dir", ROOT / "c"], check=True)
     done = subprocess.run([BUILD / "kvlog", "backup", *sorted(ROOT.glob("c/node-*/data")), ROOT / "salvaged"],
                           capture_output=True, text=True)

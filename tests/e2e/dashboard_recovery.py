@@ -91,16 +91,13 @@ def a_restore_raises_no_false_alarm():
     kvctl("backup", "create", T + "/saved")
     kvctl("backup", "restore", T + "/saved", "--force")
     browser.visit()
-    until("the replaced keys", lambda: ["hidden keys of restore 1" in text and "1 key" in text and "writes" not in text
-                                        for text in texts_with("#partitions h3", "kvd-restore")] == [True, True])
     browser.shows("#events", "keyspace carts was replaced")
-    assert "keyspace carts was dropped" not in events()
+    assert "keyspace carts was dropped" not in events() and "keyspace default was dropped" not in events()
+    assert not texts_with("#partitions h3", "kvd-restore")
     browser.screenshot("restored")
     browser.visit("#keys")
-    hidden = until("their names", lambda: texts_with("#keyspace option", "kvd-restore"))[-1]
-    browser.visit(f"#keys?keyspace={hidden}&key=k")
-    browser.shows("#key-value", "v")
-    browser.shows("#changes", "has no change feed.")
+    until("the names", lambda: texts_with("#keyspace option", "carts"))
+    assert not texts_with("#keyspace option", "kvd-restore")
     kvctl("backup", "forget", 1)
 
 

@@ -135,17 +135,16 @@ def a_paused_node_is_noticed_before_the_request_ends():
 
 
 def interrupt(*words):
-    """Kills a restore in the swap of the keyspace `copy`, and slows that down."""
+    """Kills a restore while it copies rows into the keyspace `copy`, as it does below feature level 7."""
     def is_loading():
         return b"being restored" in Client(user=f"tenant:{PASSWORD}")("GET", url("key", "copy"), want=None).body
     with running("backup", "restore", ARCHIVE, *words):
         until("it loads", is_loading)
-        kvctl("fault", "delay", "200ms")
     assert is_loading()
 
 
 def the_archive_and_a_restore_show():
-    new_cluster(2, *WITH_GATEWAY)
+    new_cluster(2, *WITH_GATEWAY, KVD_CLUSTER_FEATURE_LEVEL="6")
     for name in ("copy", "cap-cp", "cap-ap"):  # the standby gets them from the archive
         kvctl("keyspace", "create", name)
     client = redis.Redis("127.0.0.1", PORT)
@@ -154,11 +153,11 @@ def the_archive_and_a_restore_show():
     browser.visit()
     with running("backup", "follow", ARCHIVE):
         until("its age", lambda: re.search(r"default\d+ s ago", browser.texts("#archive")[0]))
-        browser.visit(node=2, login=add_user("tenant", "read", "copy"))  # beforehand, since the swap is brief
+        browser.visit(node=2, login=add_user("tenant", "read", "copy"))  # beforehand, since the copying is brief
         interrupt("--keyspace", "default", "--as", "copy")
     browser.shows(".leaderless", "restoring")
-    kvctl("fault", "clear")
-    until("the swap ends", lambda: browser.cells("copy", ".leaderless") == 0)
+    kvctl("backup", "restore", ARCHIVE, "--keyspace", "default", "--as", "copy")
+    until("the restore ends", lambda: browser.cells("copy", ".leaderless") == 0)
 
 
 def a_standby_says_so_on_every_page():

@@ -6,7 +6,10 @@ import socket
 import subprocess
 import sys
 import time
+import urllib.request
 from pathlib import Path
+
+import redis
 
 BUILD, ROOT, PORT = Path(sys.argv[1]), Path(sys.argv[2]), int(sys.argv[3])
 KVCTL = [BUILD / "kvctl", "--cluster", ROOT / "c/cluster.json"]
@@ -34,8 +37,17 @@ def until(what, condition):
         time.sleep(0.01)
 
 
+def http(path):
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(f"http://127.0.0.1:{PORT + 3}{path}") as reply:
+        return reply.read().decode()
+
+
 def has_hidden_keyspaces():
-    return "kvd-restore." in kvctl("status").stdout
+    """Only a node's own list of replicas tells of them."""
+    assert "kvd-restore." not in kvctl("status").stdout + http("/v1/cluster") + http("/metrics")
+    named = {each["id"] for each in json.loads(http("/v1/cluster"))["keyspaces"]} | {0}
+    return any(group["keyspace"] not in named for group in json.loads(http("/v1/status"))["groups"])
 
 
 class Connection:
@@ -44,8 +56,14 @@ class Connection:
         assert self(f"SELECT {keyspace}") == "+OK"
 
     def __call__(self, command):
+        self.send(command)
+        return self.line()
+
+    def send(self, command):
         self.stream.write(command + "\n")
         self.stream.flush()
+
+    def line(self):
         line = self.stream.readline().strip()
         return self.stream.readline().strip() if line[0] == "$" and line != "$-1" else line
 
@@ -140,9 +158,70 @@ def users_come_back_by_the_advised_command():
     kvctl("put", "after", 1)
     kvctl(*shlex.split(next(line for line in said.splitlines() if "--only-users" in line).split("next: kvctl")[1]))
     assert "shop" in kvctl("user", "list").stdout and "after" in keys("default")
+    kvctl("backup", "undo")
+    assert "shop" not in kvctl("user", "list").stdout and "after" in keys("default")
 
 
-for check in (a_restore_is_undone_and_redone, an_unfinished_restore_changes_nothing,
-              users_come_back_by_the_advised_command):
+def library(name, result):
+    return f"#!lua name={name}\nredis.register_function('{name}', function() return {result} end)"
+
+
+def an_undo_takes_back_only_what_the_restore_changed():
+    client = redis.Redis(port=PORT, username="app", password="app-password")
+    for name in "app", "gone":
+        kvctl("user", "add", name, "admin", "*", text=f"{name}-password\n")
+    for name in "changed", "removed":
+        client.function_load(library(name, 1))
+    kvctl("backup", "create", ROOT / "state", "--timeout", "20s")
+    client.function_load(library("changed", 2), replace=True)
+    client.function_delete("removed")
+    kvctl("user", "remove", "gone")
+    kvctl("user", "add", "leaver", "read", "default", text="leaver-password\n")
+
+    def state():
+        names = sorted(each["name"] for each in records("user", "list")[0]["users"]
+                       if each["name"] in ("gone", "leaver", "new"))
+        return names, client.fcall("changed", 0), sorted(each[1].decode() for each in client.function_list())
+
+    kvctl("backup", "restore", ROOT / "state", "--force", "--users")
+    assert state() == (["gone", "leaver"], 1, ["changed", "removed"]), state()
+    kvctl("user", "remove", "leaver")
+    kvctl("user", "add", "new", "read", "default", text="new-password\n")
+    client.function_load(library("later", 3))
+    kvctl("backup", "undo")
+    until("the state before", lambda: state() == (["new"], 2, ["changed", "later"]))
+    kvctl("backup", "undo", records("backup", "restores")[-1]["restore"])
+    until("the restored state", lambda: state() == (["gone", "new"], 1, ["changed", "later", "removed"]))
+
+
+def clients_follow_the_name():
+    """The replaced storage is deleted twice while they are idle, so only the first id of the name still leads on."""
+    for name in "default", "ranged":
+        writer, idle, watcher, blocked, tracker = (Connection(name) for _ in range(5))
+        assert writer("FLUSHDB") == writer("SET k saved") == "+OK" and writer("RPUSH queue job") == ":1"
+        kvctl("backup", "create", ROOT / name, "--keyspace", name)
+        assert writer("DEL queue") == ":1" and watcher("WATCH k missing") == writer("SET cached unsaved") == "+OK"
+        blocked.send("BLPOP queue 0")
+        tracker.send("HELLO 3")
+        tracker.send("CLIENT TRACKING ON")
+        tracker.send("GET cached")
+        while tracker.line() != "unsaved":
+            pass
+        kvctl("backup", "restore", ROOT / name, "--force")
+        assert [blocked.line() for _ in range(3)] == ["*2", "queue", "job"]
+        assert (pushed := [tracker.line() for _ in range(3)]) == [">2", "invalidate", "_"], pushed
+        assert [watcher(each) for each in ("MULTI", "SET k lost", "EXEC")] == ["+OK", "+QUEUED", "*-1"]
+        assert writer("SET k later") == "+OK"
+        kvctl("backup", "restore", ROOT / name, "--force")
+        for each in records("backup", "restores"):
+            kvctl("backup", "forget", each["restore"])
+        until("the replaced keys are deleted", lambda: not has_hidden_keyspaces())
+        assert idle("GET k") == writer("GET k") == "saved" and writer("DEL queue") == ":1"
+        assert kvctl("get", "k", "--keyspace", name).stdout.strip() == "saved"
+    kvctl("ready")
+
+
+for check in (a_restore_is_undone_and_redone, an_unfinished_restore_changes_nothing, clients_follow_the_name,
+              users_come_back_by_the_advised_command, an_undo_takes_back_only_what_the_restore_changed):
     check()
     print("ok:", check.__name__.replace("_", " "))

@@ -1,4 +1,5 @@
 """standby.py BUILD DIRECTORY STORY: run by standby.sh. The site `c` is the first primary, `far` the first standby."""
+import base64
 import itertools
 import json
 import os
@@ -8,6 +9,7 @@ import subprocess
 import sys
 import threading
 import time
+import urllib.request
 from datetime import datetime, timezone
 from pathlib import Path
 
@@ -69,6 +71,18 @@ def until(what, condition, seconds=90):
 
 def nodes(site):
     return json.loads((ROOT / site / "cluster.json").read_text())["nodes"]
+
+
+def has_hidden_replicas(site):
+    def http(path):
+        where = nodes(site)[0]
+        request = urllib.request.Request(f"http://{where['host']}:{where['http']}{path}")
+        request.add_header("Authorization", "Basic " + base64.b64encode(b"shop:shop-password").decode())
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as reply:
+            return json.load(reply)
+
+    named = {each["id"] for each in http("/v1/cluster")["keyspaces"]} | {0}
+    return any(group["keyspace"] not in named for group in http("/v1/status")["groups"])
 
 
 def connect(site, keyspace="default", user="shop", node=0):
@@ -522,17 +536,15 @@ def backups_wait_for_each_other():
 
 
 def a_site_is_lost_in_a_swap(count):
-    """The keyspace gets the restored keys only if the whole swap is archived before the archiver is killed."""
     kvctl("c", "backup", "create", ROOT / "backup")
     connect("c", "bank").set("late", 1)
     restore = subprocess.Popen(command("c", ["backup", "restore", ROOT / "backup", "--keyspace", "bank", "--force"]))
     until("the swap", lambda: any(event["before"] < newest_moment() for event in listing()["events"]))
     stop("c")
     assert restore.wait(150) == 0
-    said = run("far", "backup", "promote", DEST, "--force").stderr
-    print(said)
-    bank, was_undone = connect("far", "bank"), "bank was being restored" in said
-    assert bank.dbsize() == count + was_undone and bank.exists("late") == was_undone and bank.set("k", 1)
+    kvctl("far", "backup", "promote", DEST, "--force")
+    bank = connect("far", "bank")
+    assert bank.dbsize() == count and not bank.exists("late") and bank.set("k", 1)
 
 
 def doctor_asks_for_an_archiver():
@@ -553,7 +565,7 @@ def a_site_is_lost_before_its_restored_ap_keys_are_saved():
     for restore in map(json.loads, kvctl("c", "backup", "restores", "-o", "json").splitlines()):
         kvctl("c", "backup", "forget", restore["restore"])
     kvctl("c", "backup", "restore", ROOT / "backup", "--keyspace", "carts", "--force", "--discard", "carts")
-    until("the replaced keys are deleted", lambda: "kvd-restore." not in kvctl("c", "status", "-o", "json"))
+    until("the replaced keys are deleted", lambda: not has_hidden_replicas("c"))
     kvctl("c", "keyspace", "drop", "fresh", "--yes", "fresh")
     kvctl("c", "keyspace", "create", "fresh", "--mode", "ap", "--partition", "hash:1")
     now = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%f")
@@ -652,7 +664,7 @@ def ap_keys():
 
 
 def swap():
-    count = 60000
+    count = 5000
     kvctl("c", "import", "-", "-q", "--keyspace", "bank", given="".join(f"{i}\t{i:0100}\n" for i in range(count)))
     serve("far", "backup", "restore", DEST, "--follow")
     step(backups_wait_for_each_other)

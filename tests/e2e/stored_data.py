@@ -280,8 +280,6 @@ def check_archive(primary, facts):
             pass
         primary.serve([1])
         check_data(primary, facts)
-        if "restores" in facts:
-            check_undo(primary, facts)
         before = primary.ask("backup", "list", "archive")[0]
         first = before["ranges"][0]["from"]
         with standby.kvctl_running("backup", "restore", "../archive", "--follow"):

@@ -86,7 +86,8 @@ static enum kv_err native_send(struct lane *l, struct op *op)
     n->call.write_quorum = l->bench->options.write_quorum;
     n->args[0] = kv_slice(n->key, work_key(l->bench, op->key, n->key));
     if (op->kind == OP_SCAN) {
-        enum kv_err err = kv_key_hash(KV_KEYSPACE_DEFAULT, n->args[0], &n->from);
+        const struct kv_key_rule *rule = kv_client_rule(client);
+        enum kv_err err = kv_key_hash(rule != nullptr ? rule->keyspace : KV_KEYSPACE_DEFAULT, n->args[0], &n->from);
         if (err != KV_OK) return err;
         kv_client_scan(client, &n->call, kv_key_slice(&n->from), kv_slice(NULL, 0), op->value_size,
                        1 << 20);

@@ -69,7 +69,7 @@ const struct command commands[] = {
      "kvctl backup restore /backups/monday --keyspace orders --as orders-monday", 1, 1, backup_restore_run, true},
     {"backup restores", "", "list the restores that run, and those of the last day", "", "kvctl backup restores", 0, 0,
      backup_restores_run, true},
-    {"backup undo", "[ID]", "bring back the keys that the last restore replaced, or cancel one that runs", "",
+    {"backup undo", "[ID]", "bring back what the last restore replaced, or cancel one that runs", "",
      "kvctl backup undo 7", 0, 1, backup_undo_run, true},
     {"backup forget", "ID", "delete the keys that a restore replaced, so that it cannot be undone", "",
      "kvctl backup forget 7", 1, 1, backup_forget_run, true},

@@ -31,7 +31,7 @@ bool nodes_map_hides_default(const struct kv_map_info *map)
 bool nodes_map_has_gap(const struct kv_map_info *map, const struct kv_keyspace *keyspace)
 {
     struct kv_key start, end;
-    if (keyspace->id == KV_KEYSPACE_DEFAULT && nodes_map_hides_default(map)) return false;
+    if (kv_keyspace_is_default(keyspace) && nodes_map_hides_default(map)) return false;
     kv_key_start(keyspace->kind, keyspace->id, &start);
     kv_key_end(keyspace->kind, keyspace->id, &end);
     for (struct kv_slice at = kv_key_slice(&start); at.size > 0 && kv_slice_cmp(at, kv_key_slice(&end)) < 0;) {

@@ -61,7 +61,7 @@ static const struct kv_keyspace *keyspace_of(const struct saving *x, uint32_t id
 
 static void keyspace_add(struct saving *x, const struct kv_keyspace *k, enum kv_key_kind kind)
 {
-    uint32_t at = k->id == KV_KEYSPACE_DEFAULT ? 0 : x->keyspace_count;
+    uint32_t at = kv_keyspace_is_default(k) ? 0 : x->keyspace_count;
     if (at == KEYSPACES_MAX || keyspace_is_hidden(k)) return;
     x->keyspaces[at] = *k;
     x->kinds[at] = kind;

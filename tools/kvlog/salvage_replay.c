@@ -151,8 +151,11 @@ static void run(const struct entry *e)
     } else if (c->op == KV_OP_VALUELIMIT) {
         r->group->descriptor.value_bytes_max = entry_raise_limit(e);
     } else if (c->op == KV_OP_ARCHIVELOAD) {
-        uint64_t hold;
-        if (archive_load_run(e, salvage_txn_has_lock(r->s, r->group, 0), &hold)) r->group->descriptor.hold = hold;
+        struct archive_load load;
+        if (!archive_load_run(e, salvage_txn_has_lock(r->s, r->group, 0), &load)) return;
+        r->group->descriptor.hold = load.hold;
+        r->group->descriptor.version_base = load.version_base;
+        exec_seal(e->x);
     } else if (steps_clock || exec_runs(c->op)) {
         entry_execute_begin(e);
         entry_execute_end(e, steps_clock ? clock_step_run(e->x, c, &r->group->mark.clock_ms)

@@ -42,7 +42,7 @@ static void keyspace_note(struct out *o, struct kv_slice key, struct kv_slice ro
         rows->keyspace = k.id;
         rows->skipped += k.mode == KV_MODE_AP;
         o->rows->kind = k.kind;
-    } else if (k.id != KV_KEYSPACE_DEFAULT) { /* which is named already */
+    } else if (!kv_keyspace_is_default(&k)) { /* which is named already */
         kv_buf_printf(&rows->names, " %.*s", (int)k.name.size, (const char *)k.name.data);
     }
     kv_arena_free(&arena);

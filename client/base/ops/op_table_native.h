@@ -24,7 +24,7 @@
     /* [encoded key]: deletes every key of its partition, and says where that ends. In entries of level 1 */ \
     X(KVFLUSH, 70, W, 0, 1, 0, 0, 0, none, NONE, 1, WRITE_BY_KEY, ENCODED, FLUSH, NO_RESEND, AUDIT) \
     /* from, to (encoded keys): live keys of one partition */ \
-    X(KVCOUNT, 71, R, 2, 2, 0, 0, 0, none, NONE, 1, READ_BY_KEY, ENCODED, AP, RANGE, HELD) \
+    X(KVCOUNT, 71, R, 2, 2, 0, 0, 0, none, NONE, 1, READ_BY_KEY, ENCODED, AP, RANGE) \
     /* replicas, wait ms, [partition, index].. : how many followers hold them */ \
     X(KVAWAIT, 72, R, 2, -1, 0, 0, 0, none, NONE, 1, USER, AWAIT, LEADER, FROZEN)
 
@@ -37,7 +37,7 @@
     /* name, an encoded Keyspace as it is to be: its replicas and zones are taken */ \
     X(KSALTER, 82, W, 2, 2, 1, 1, 1, ksalter, NONE, 1, ADMIN_BY_NAME, CATALOG, OF_KEYSPACES, AUDIT) \
     /* encoded Keyspaces, `default` first */ \
-    X(KSLIST, 83, R, 0, 0, 0, 0, 0, kslist, NONE, 1, USER, CATALOG, OF_KEYSPACES) \
+    X(KSLIST, 83, R, 0, 1, 0, 0, 0, kslist, NONE, 1, USER, CATALOG, OF_KEYSPACES) \
     /* name; an encoded Keyspace */ \
     X(KSSHOW, 84, R, 1, 1, 1, 1, 1, ksshow, NONE, 1, READ_BY_NAME, CATALOG, OF_KEYSPACES)
 
@@ -234,7 +234,7 @@
     /* cursor, prefix, wait ms, flags (client/wire/feed.h) */ \
     X(KVWATCH, 208, R, 4, 4, 0, 0, 0, none, NONE, 2, READ, OWN, NONE) \
     /* nodes only: two encoded keys, query (server/keys/feed/feed_log.h) */ \
-    X(FEEDREAD, 209, R, 3, 3, 0, 0, 0, none, NONE, 2, ADMIN, OWN, RANGE, SAMPLED) \
+    X(FEEDREAD, 209, R, 3, 3, 0, 0, 0, none, NONE, 2, ADMIN, OWN, RANGE, SAMPLED, HELD) \
     /* nodes only: encoded key, version and retention ms of the feed; trims it */ \
     X(FEEDSYNC, 210, W, 3, 3, 0, 0, 0, none, NONE, 2, ADMIN, OWN, SAMPLED, HELD)
 
@@ -308,13 +308,13 @@
     X(ARCHIVESYNC, 188, W, 2, 2, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP) \
     X(ARCHIVEREAD, 189, R, 2, 2, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP, LEADER, SAVES) \
     X(ARCHIVESCAN, 190, R, 3, 3, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP, LEADER, SAMPLED, SAVES) \
-    X(ARCHIVELOAD, 191, W, 4, 4, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, ADDS, HELD) \
+    X(ARCHIVELOAD, 191, W, 4, 6, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, ADDS, HELD) \
     X(ARCHIVENOTE, 192, W, 1, 4, 0, 0, 0, none, NONE, 5, ADMIN, ENCODED, UPKEEP)
 
 /* Restores. server/commands/catalog/restore_record.h has the arguments and replies. */
 #define KV_TABLE_RESTORES(X) \
-    X(KSRESTORE, 244, W, 2, 2, 0, 0, 0, ksrestore, NONE, 6, ADMIN, CATALOG, SAMPLED) \
-    X(KSRESTORES, 245, R, 0, 0, 0, 0, 0, ksrestores, NONE, 6, ADMIN, CATALOG, NONE) \
+    X(KSRESTORE, 244, W, 2, 2, 0, 0, 0, ksrestore, NONE, 6, ADMIN, CATALOG, SAMPLED, SAVES) \
+    X(KSRESTORES, 245, R, 0, 0, 0, 0, 0, ksrestores, NONE, 6, ADMIN, CATALOG, SAVES) \
     /* id of a lost CP partition, an empty argument; the id of its successor (server/control/give_up.h) */ \
     X(KSSUCCEED, 246, W, 2, 2, 0, 0, 0, kssucceed, NONE, 6, ADMIN, CATALOG, NO_VOID, AUDIT)
 

@@ -10,6 +10,8 @@ enum {
     ARCHIVE_LAG_BYTES_MAX = 256 << 20 /* a standby keeps these changes in memory until their keyspace catches up */
 };
 
+enum { ARCHIVE_KEYSPACES_MAX = 2 * KV_KEYSPACES_MAX }; /* with `default` and the hidden keyspaces of restores */
+
 struct archive_lag {
     uint32_t keyspace;
     uint64_t complete_ms; /* the keyspace's newest moment */
@@ -17,7 +19,7 @@ struct archive_lag {
 };
 
 struct archive_lags {
-    struct archive_lag at[KV_KEYSPACES_MAX + 1];
+    struct archive_lag at[ARCHIVE_KEYSPACES_MAX];
     uint32_t count;
 };
 const struct archive_lag *archive_lag_find(const struct archive_lags *lags, uint32_t keyspace); /* NULL: none */

@@ -1,6 +1,9 @@
+#include "client/wire/resp.h"
 #include "server/backup/archive/archive.h"
 #include "server/commands/bulk/archive_load.h"
+#include "server/keys/feed/wakeups.h"
 #include "server/txn/locks/locks.h"
+#include "storage/store/store_iterator.h"
 
 enum { READS_WAIT_MS = 1000 };
 
@@ -13,17 +16,42 @@ static bool has_locks(struct group *g)
     return false;
 }
 
+static bool has_rows(struct group *g, struct exec *x)
+{
+    struct kv_range range = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
+    struct store_row row;
+    enum kv_err err = store_first(g->w->store, STORE_DATA, range, STORE_ASCENDING, &row);
+    if (err != KV_OK && err != KV_NOT_FOUND) x->failed = err;
+    return err == KV_OK;
+}
+
 void archive_load(struct applying *a)
 {
     struct group *g = a->g;
-    uint64_t hold;
-    struct entry e = {
-        .descriptor = &g->descriptor, .command = a->command, .index = a->index, .x = a->x, .reply = &a->reply};
-    if (!archive_load_run(&e, has_locks(g), &hold)) return;
-    a->is_replay = hold_is_of_restore(g->descriptor.hold) || hold_is_of_restore(hold);
-    if (hold % HOLD_STATES != g->descriptor.hold % HOLD_STATES) map_tell(g);
-    if (hold % HOLD_STATES == HOLD_LOADING && !group_hides_rows(g) && archive_is_standby(g->w))
+    struct descriptor *d = &g->descriptor;
+    struct archive_load load;
+    struct kv_key next;
+    struct entry e = {.descriptor = d, .command = a->command, .index = a->index, .x = a->x, .reply = &a->reply};
+    if (!archive_load_run(&e, has_locks(g), &load)) return;
+    if (load.feed != LOAD_PLAIN && d->feed_ms == 0) {
+        apply_refuse(a, KV_BUSY, "the partition has not heard of the change feed yet");
+        return;
+    }
+    bool is_repeated = load.hold == d->hold;
+    a->is_replay = hold_is_of_restore(d->hold) || hold_is_of_restore(load.hold);
+    if (load.hold % HOLD_STATES != d->hold % HOLD_STATES) map_tell(g);
+    if (load.hold % HOLD_STATES == HOLD_LOADING && !group_hides_rows(g) && archive_is_standby(g->w))
         g->hidden_until_ns = env_now_ns(g->w->env) + KV_MS(READS_WAIT_MS);
-    g->descriptor.hold = hold;
-    apply_store_descriptor(g, &g->descriptor);
+    d->hold = load.hold;
+    d->version_base = load.version_base;
+    apply_store_descriptor(g, d);
+    if (hold_is_retired(d->hold)) wakeups_wake(g->w, wakeups_topic_of_feed(g->id));
+    if (load.feed == LOAD_FLUSHES) feed_listing_begin(a);
+    if (load.feed == LOAD_LISTS && feed_listing_add(a, load.range, is_repeated, &next))
+        load.range.to = kv_key_slice(&next);
+    exec_seal(a->x);
+    if (load.is_of_exchange) resp_put_array(a->x->reply, 2);
+    resp_put_bulk(a->x->reply, load.range.to);
+    if (load.is_of_exchange) resp_put_integer(a->x->reply, d->hold % HOLD_STATES == HOLD_LOADING || has_rows(g, a->x));
+    a->reply.value = kv_buf_slice(a->x->reply);
 }

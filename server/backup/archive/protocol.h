@@ -12,14 +12,18 @@
  *                                and deletes the stream before the position. No reply.
  *   ARCHIVEREAD key position     A page of the segment that begins at `key`. Epoch 0 asks for the header of the segment
  *                                with which the generation began there. KV_CURSOR_EXPIRED: the stream has a gap.
- *                                Generation 0 asks for the partition's clock, its end, and in `epoch` its hold_state.
+ *                                Generation 0 asks for the partition's clock, its end, in `epoch` its hold_state, and
+ *                                in `bytes` the epoch of its versions as a u32.
  *   ARCHIVESCAN from to position A page of one partition's rows, of the class `epoch`. Of the reply, `from` is where to
  *                                go on, `bytes` are changes, and `epoch` is 1 if the partition is held.
- *   ARCHIVELOAD from to hold changes
+ *   ARCHIVELOAD from to hold changes [epoch [FLUSH | LIST]]
  *                                Applies the changes from `from` on that lie in the partition, and sets its hold
  *                                (core/archive_hold.h). Replies with the key where it stopped. KV_CONDITION: a higher
  *                                token has come. Deleting a lock row stands for aborting the rows staged under it.
  *                                An element with a u32 as its sub continues the stored row at that offset.
+ *                                From feature level 7 on, later versions get at least that epoch. With a token that
+ *                                retires, the reply is an array of that key and whether the partition has rows. FLUSH
+ *                                and LIST put the partition's keys into its change feed (feed/feed_log.h).
  *   ARCHIVENOTE key [old new [changes]]
  *                                Sets a note if it is `old`, and replies with what it is then. Empty: there is none.
  *                                The changes come with ARCHIVE_NOTE_STANDBY, and are made only if it is set. */

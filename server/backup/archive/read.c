@@ -63,16 +63,11 @@ static enum kv_err segment_read(const struct segment *s, uint64_t offset)
 /* The segments of one anchor stand in the order of their epochs. */
 static enum kv_err first_read(struct group *g, struct exec *x, struct kv_slice key)
 {
-    enum { EPOCH_BYTES = 4 };
-    struct segment s;
-    if (!segment_open(&s, g, x, key, SEGMENT_OF_ARCHIVE)) return KV_CONDITION;
-    struct segment first = s;
-    if (!segment_next(&first, g) || first.name_size != s.name_size || first.origin == ARCHIVE_CONTINUES ||
-        memcmp(first.name, s.name, s.name_size - EPOCH_BYTES) != 0)
-        return KV_CURSOR_EXPIRED;
-    uint32_t epoch = be32_get(first.name + first.name_size - EPOCH_BYTES) & ~SEGMENT_OF_ARCHIVE;
+    struct segment first;
+    if (!segment_open(&first, g, x, key, SEGMENT_OF_ARCHIVE)) return KV_CONDITION;
+    if (!segment_next_at_anchor(&first, g) || first.origin == ARCHIVE_CONTINUES) return KV_CURSOR_EXPIRED;
     page_put(x->reply, &(struct archive_page){.clock = g->descriptor.archive_clock,
-                                              .epoch = epoch,
+                                              .epoch = segment_epoch(&first),
                                               .origin = (enum archive_origin)first.origin,
                                               .to = first.first_to});
     return KV_OK;
@@ -83,7 +78,10 @@ static enum kv_err stream_read(struct group *g, struct exec *x, struct kv_slice 
     const struct descriptor *d = &g->descriptor;
     struct segment s;
     if (p.generation == 0) { /* which generation is it? */
+        uint8_t version_epoch[sizeof(uint32_t)];
+        le32_put(version_epoch, descriptor_version_epoch(d));
         page_put(x->reply, &(struct archive_page){.clock = d->archive_clock,
+                                                  .bytes = kv_slice(version_epoch, sizeof version_epoch),
                                                   .epoch = (uint32_t)(d->hold % HOLD_STATES),
                                                   .to = kv_key_slice(&d->to)});
         return KV_OK;

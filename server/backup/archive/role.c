@@ -90,7 +90,7 @@ bool role_decode(struct kv_slice bytes, struct role *out)
     out->position = kv_feed_get_number(&in, INT64_MAX);
     out->keyspace_next = (uint32_t)kv_feed_get_number(&in, UINT32_MAX);
     if (is_new_form) additions_decode(&in, out);
-    while (!in.failed && in.rest.size > 0 && out->pair_count <= KV_KEYSPACES_MAX) {
+    while (!in.failed && in.rest.size > 0 && out->pair_count < ARCHIVE_KEYSPACES_MAX) {
         struct role_pair *p = &out->pairs[out->pair_count++];
         p->source = (uint32_t)kv_feed_get_number(&in, UINT32_MAX);
         p->id = (uint32_t)kv_feed_get_number(&in, UINT32_MAX);

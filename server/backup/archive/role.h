@@ -1,5 +1,6 @@
 #ifndef SERVER_ARCHIVE_ROLE_H
 #define SERVER_ARCHIVE_ROLE_H
+#include "server/backup/archive/lags.h"
 #include "server/backup/archive/protocol.h"
 
 /* Whether a cluster is a primary or a standby is the note ARCHIVE_NOTE_STANDBY, one row of partition 0. A cluster that
@@ -56,7 +57,7 @@ struct role {
     uint32_t piece_count;   /* of the staged moments (stage.h) */
     uint32_t applied_count; /* Only keyspaces that are behind still need the first so many. */
     uint64_t ap_ms;         /* The AP keyspaces hold the keys of this time; 0: they need a backup. */
-    struct role_pair pairs[KV_KEYSPACES_MAX + 1];
+    struct role_pair pairs[ARCHIVE_KEYSPACES_MAX];
     uint32_t pair_count;
 };
 

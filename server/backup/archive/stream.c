@@ -176,7 +176,8 @@ static void record(const struct applying *a)
     if (syncs && !begins && a->command->arg_count == 2) trim(&s, a);
     bool loads = a->is_replay;
     if (loads) hold_append(&s, g);
-    flushes &= !hold_is_of_swap(g->descriptor.hold); /* The archiver finds a swap in the catalog. */
+    /* The archiver finds a restore in the catalog. */
+    flushes &= entry_has(x, ENTRY_SWAPPED_NAMES) ? !loads : !hold_is_of_swap(g->descriptor.hold);
     if (bytes->size > 0) append(&s, bytes, (struct archive_record){.flushes = flushes});
     if (bytes->size > 0 || begins || syncs || loads) segment_save(&s);
     kv_buf_clear(bytes);

@@ -4,78 +4,53 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "client/wire/resp.h"
 #include "server/backup/archive/archive.h"
+#include "server/cluster/keyspaces.h"
 #include "server/replica/group/group.h"
-#include "server/request/request.h"
 
 /* The record in partition 0 is the swap's only durable state. Each step starts by reading it, so a new coordinator goes
  * on where the last one stopped. */
-enum { LOOK_MS = 50, PAUSE_MS = 10, UPKEEP_MS = 200, HOLD_MS = 2000, PAGE_MS = 10000 };
-
-static void run(struct swap *s);
-
-static void answered(struct request *r, const struct kv_reply *reply)
-{
-    struct swap *s = r->owner;
-    struct kv_slice value = reply->value;
-    struct resp_value v;
-    s->is_open = false;
-    s->err = reply->err;
-    kv_buf_clear(&s->reply);
-    if (s->err != KV_OK) kv_buf_append_slice(&s->reply, reply->detail);
-    else if (resp_next(&value, SIZE_MAX, &v) == KV_OK && v.type == RESP_BULK) kv_buf_append_slice(&s->reply, v.text);
-    else s->err = KV_BUSY;
-    if (s->reply.failed) s->err = KV_BUSY;
-    if (s->err != KV_OK) swap_pause(s);
-    run(s);
-}
+enum { LOOK_MS = 50, PAUSE_MS = 10, UPKEEP_MS = 200, DEADLINE_MS = 2000, STALL_SECONDS = 20 };
 
 static void ignored(struct request *, const struct kv_reply *)
 {
 }
 
-static bool send(struct swap *s, struct kv_request body, void (*done)(struct request *r, const struct kv_reply *reply))
+bool swap_send(struct swap *s, struct kv_request body, void (*done)(struct request *r, const struct kv_reply *reply),
+               uint64_t owner_id)
 {
     struct request *r = request_make(s->w);
     if (r == nullptr) return false;
     r->body = body;
     r->body.keyspace = KV_KEYSPACE_DEFAULT;
+    r->body.deadline_ms = DEADLINE_MS;
     r->internal = true;
-    r->done = done;
+    r->done = done != nullptr ? done : ignored;
     r->owner = s;
+    r->owner_id = owner_id;
     if (request_own(r)) request_start(r);
     return true;
 }
 
-void swap_call(struct swap *s, enum swap_call call, enum kv_op op, const struct kv_slice *args, uint32_t count)
+static void stored(struct request *r, const struct kv_reply *reply)
 {
-    assert(!s->is_open);
-    struct kv_request body = {.op = op, .args = args, .arg_count = count};
-    body.deadline_ms = call == SWAP_HOLD ? HOLD_MS : PAGE_MS;
-    s->progress.call = call;
-    s->is_open = true;
-    if (send(s, body, answered)) return;
-    s->is_open = false;
-    s->err = KV_BUSY;
-    swap_pause(s);
-}
-
-void swap_tell(struct swap *s, enum kv_op op, const struct kv_slice *args, uint32_t count)
-{
-    (void)send(s, (struct kv_request){.op = op, .args = args, .arg_count = count, .deadline_ms = HOLD_MS}, ignored);
+    struct swap *s = r->owner;
+    s->is_storing = false;
+    if (reply->err == KV_OK) s->restore = (uint32_t)r->owner_id;
+    s->due_ns = reply->err == KV_OK ? 0 : env_now_ns(s->w->env) + KV_MS(PAUSE_MS);
+    swap_run(s);
 }
 
 void swap_record(struct swap *s, const char *verb, struct restore_record next)
 {
-    struct kv_buf bytes = {0};
+    struct kv_buf bytes = {};
     bool is_of_swap = s->is_running;
-    next.part_count = 0;
     restore_record_encode(&next, &bytes);
     const struct kv_slice args[] = {kv_str(verb), kv_buf_slice(&bytes)};
-    if (bytes.failed) swap_pause(s);
-    else if (is_of_swap) swap_call(s, SWAP_RECORD, KV_OP_KSRESTORE, args, 2);
-    else swap_tell(s, KV_OP_KSRESTORE, args, 2);
+    s->is_storing |= is_of_swap;
+    struct kv_request body = {.op = KV_OP_KSRESTORE, .args = args, .arg_count = 2};
+    if ((bytes.failed || !swap_send(s, body, is_of_swap ? stored : nullptr, next.id)) && is_of_swap)
+        s->is_storing = false;
     kv_buf_free(&bytes);
 }
 
@@ -88,11 +63,6 @@ void swap_cancel(struct swap *s, const struct restore_record *r, const char *for
     va_end(args);
     JOURNAL(s->w->journal, store, WARN, "restore-cancelled", "restore=%u why=\"%s\"", r->id, why);
     swap_record(s, "CANCEL", (struct restore_record){.id = r->id, .step = r->step, .why = kv_str(why)});
-}
-
-void swap_pause(struct swap *s)
-{
-    s->due_ns = env_now_ns(s->w->env) + KV_MS(PAUSE_MS);
 }
 
 bool swap_is_read_only(const struct swap *s)
@@ -128,44 +98,81 @@ static bool list_read(const struct worker *w, struct kv_arena *arena, struct res
     return row.size > 0 && restore_list_decode(row, arena, out) == KV_OK;
 }
 
-/* A request may be answered before it returns, so this loops instead of recursing. */
-static void run(struct swap *s)
+uint32_t swap_running(const struct worker *w)
 {
-    if (s->is_running) return;
-    s->is_running = true;
-    while (!s->is_open && env_now_ns(s->w->env) >= s->due_ns && coordinates(s->w)) {
-        struct kv_arena arena = {0};
-        struct restore_list list;
-        const struct restore_record *r = list_read(s->w, &arena, &list) ? restore_list_swapping(&list) : nullptr;
-        uint64_t now_ns = env_now_ns(s->w->env);
-        if (r != nullptr && r->phase == RESTORE_OPENING && swap_is_read_only(s) && !archive_is_replayed(s->w))
-            r = nullptr; /* The targets are opened if the cluster becomes the primary again. */
-        bool is_taken_over = r != nullptr && s->progress.is_taken_over;
-        if (r != nullptr && (r->id != s->progress.restore || r->step != s->progress.step)) {
-            is_taken_over = r->id != s->progress.restore;
-            s->progress = (struct swap_progress){.restore = r->id, .step = r->step, .since_ns = now_ns};
-        }
-        s->progress.is_taken_over = is_taken_over;
-        if (is_taken_over) { /* A step of its own puts this coordinator's tokens above those of the last one. */
-            struct restore_record same = *r;
-            same.cursor.has_saved_keys = false;
-            swap_record(s, "STEP", same);
-        } else if (r != nullptr) {
-            swap_advance(s, r);
-        } else {
-            s->due_ns = now_ns + KV_MS(LOOK_MS);
-            kv_buf_free(&s->reply);
-        }
-        kv_arena_free(&arena);
+    struct kv_arena arena = {};
+    struct restore_list list;
+    const struct restore_record *r = list_read(w, &arena, &list) ? restore_list_swapping(&list) : nullptr;
+    uint32_t id = r != nullptr ? r->id : 0;
+    kv_arena_free(&arena);
+    return id;
+}
+
+static void step_store(struct swap *s, struct restore_record *r, enum restore_phase phase)
+{
+    struct restore_record next = {.id = r->id, .step = r->step, .phase = phase, .cursor = r->cursor};
+    next.cursor.has_saved_keys = false;
+    if (r->phase == RESTORE_RETIRING) {
+        for (uint32_t i = 0; i < r->part_count; i++) r->parts[i].has_saved_keys = s->sweep.has_rows[i];
+        next.parts = r->parts;
+        next.part_count = r->part_count;
     }
+    swap_record(s, "STEP", next);
+}
+
+/* Below feature level 7, only the names of AP keyspaces can be exchanged. If a coordinator of 0.5.0 has emptied a CP
+ * keyspace already, the swap waits for another such coordinator, or for `kvctl backup undo`. */
+static void early_swap_advance(struct swap *s, struct restore_record *r)
+{
+    bool has_cp_target = false;
+    for (const struct restore_part *p = r->parts; p < r->parts + r->part_count; p++)
+        has_cp_target |= keyspaces_find(s->w, p->target) != nullptr && !keyspaces_is_ap(s->w, p->target);
+    if (!has_cp_target) step_store(s, r, r->phase + 1);
+    else if (!restore_has_cleared(r)) swap_cancel(s, r, "an upgrade is not finalized; next: use the new kvctl");
+}
+
+static void advance(struct swap *s, struct restore_record *r)
+{
+    const struct sweep *sweep = &s->sweep;
+    bool opens = r->phase == RESTORE_OPENING;
+    if (r->phase < RESTORE_OPENING) {
+        early_swap_advance(s, r);
+    } else if (opens && swap_is_read_only(s) && !archive_is_replayed(s->w)) {
+        return; /* The keyspaces are opened if the cluster becomes the primary again. */
+    } else if (!opens && swap_is_read_only(s)) {
+        swap_cancel(s, r, "the cluster has become read-only");
+    } else if (r->id != s->restore) { /* A step of its own puts this coordinator's tokens above those of the last. */
+        step_store(s, r, r->phase);
+    } else if (sweep_advance(s, r)) {
+        step_store(s, r, r->phase == RESTORE_RETIRING ? RESTORE_OPENING : r->phase + 1);
+    } else if (!opens &&
+               (sweep->is_refused || env_now_ns(s->w->env) > sweep->progressed_ns + KV_SECONDS(STALL_SECONDS))) {
+        swap_cancel(s, r, "a partition cannot be swapped: %.150s", sweep->why);
+    }
+}
+
+/* A request may be answered before it returns. What that makes due waits for the next tick. */
+void swap_run(struct swap *s)
+{
+    uint64_t now_ns = env_now_ns(s->w->env);
+    if (s->is_running || s->is_storing || now_ns < s->due_ns || !coordinates(s->w)) return;
+    struct kv_arena arena = {};
+    struct restore_list list;
+    struct restore_record *r = list_read(s->w, &arena, &list) ? restore_list_swapping(&list) : nullptr;
+    if (r == nullptr || r->id != s->restore || r->step != s->step) sweep_reset(s);
+    s->step = r != nullptr ? r->step : 0;
+    s->is_running = true;
+    if (r != nullptr) advance(s, r);
+    else s->due_ns = now_ns + KV_MS(LOOK_MS);
     s->is_running = false;
+    kv_arena_free(&arena);
 }
 
 static void discard(struct worker_job *job)
 {
     struct swap *s = container_of(job, struct swap, job);
     s->w->swap = nullptr;
-    kv_buf_free(&s->reply);
+    kv_buf_free(&s->sweep.ranges);
     free(s);
 }
 
@@ -174,7 +181,7 @@ void swap_tick(struct worker *w, uint64_t now_ns)
     struct swap *s = w->swap;
     if (!coordinates(w)) {
         if (s == nullptr) return;
-        s->progress.restore = 0;
+        s->restore = 0;
         memset(s->leases, 0, sizeof s->leases);
         return;
     }
@@ -185,7 +192,7 @@ void swap_tick(struct worker *w, uint64_t now_ns)
         s->job.discard = discard;
         worker_job_begin(w, &s->job);
     }
-    run(s);
+    swap_run(s);
     if (now_ns < s->upkeep_ns) return;
     s->upkeep_ns = now_ns + KV_MS(UPKEEP_MS);
     struct kv_arena arena = {0};

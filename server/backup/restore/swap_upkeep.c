@@ -32,12 +32,27 @@ static bool has_lapsed(struct swap_lease *lease, const struct restore_record *r,
 static void record_review(struct swap *s, const struct restore_record *r, struct swap_lease *lease, uint64_t now_ns)
 {
     constexpr uint64_t kept_ms = UINT64_C(3600000) * RESTORE_KEPT_HOURS;
-    uint32_t node = r->phase <= RESTORE_SAVING ? full_node(s->w) : 0;
+    uint32_t node = r->phase <= RESTORE_SAVING || r->phase == RESTORE_PREPARING ? full_node(s->w) : 0;
     if (node != 0) swap_cancel(s, r, "the disk of node %u is full", node);
     else if (r->phase == RESTORE_LOADING && has_lapsed(lease, r, now_ns))
         swap_cancel(s, r, "its client was silent for %d seconds", RESTORE_LEASE_SECONDS);
     else if (r->phase == RESTORE_ENDED && peer_clock_now_ms(s->w) > r->time_ms + kept_ms)
         swap_record(s, "FORGET", (struct restore_record){.id = r->id, .step = r->step});
+}
+
+/* Replaced storage that no undo needs may still have readers. The archiver gets some time for its last writes, and its
+ * change feed lasts as long as the record. */
+static bool is_still_read(const struct swap *s, const struct restore_list *list, const struct kv_keyspace *k)
+{
+    constexpr uint64_t grace_ms = 3000;
+    uint64_t now_ms = peer_clock_now_ms(s->w);
+    for (const struct restore_record *r = list->records; r < list->records + list->count; r++) {
+        bool is_recent =
+            r->phase != RESTORE_ENDED || (now_ms < r->time_ms + grace_ms && r->time_ms < now_ms + grace_ms);
+        for (uint32_t i = 0; k->mode == KV_MODE_CP && r->undone_by == 0 && i < r->part_count; i++)
+            if (r->parts[i].target == k->id && (is_recent || k->feed_ms != 0)) return true;
+    }
+    return false;
 }
 
 void swap_upkeep(struct swap *s, const struct restore_list *list, struct kv_slice hidden_names, uint64_t now_ns)
@@ -46,8 +61,10 @@ void swap_upkeep(struct swap *s, const struct restore_list *list, struct kv_slic
     struct kv_slice name;
     for (uint32_t drops = 0; drops < DROPS_MAX && exec_names_next(&hidden_names, &name);) {
         const struct kv_keyspace *k = keyspaces_named(s->w, name);
-        if (k == nullptr || restore_list_needs(list, k)) continue;
-        swap_tell(s, KV_OP_KSDROP, (struct kv_slice[]){name, kv_str("FORCE")}, swap_is_read_only(s) ? 2 : 1);
+        if (k == nullptr || restore_list_needs(list, k) || is_still_read(s, list, k)) continue;
+        const struct kv_slice args[] = {name, kv_str("FORCE")};
+        struct kv_request drop = {.op = KV_OP_KSDROP, .args = args, .arg_count = swap_is_read_only(s) ? 2 : 1};
+        (void)swap_send(s, drop, nullptr, 0);
         drops++;
     }
 }

@@ -84,7 +84,7 @@ static void row_continue(struct exec *x, const struct store_row *row)
     row_seal(row->key, whole, size);
 }
 
-static void change_apply(const struct entry *e, const struct store_op *op)
+static void change_apply(const struct entry *e, const struct store_op *op, uint32_t version_epoch)
 {
     struct exec *x = e->x;
     const struct store_row *row = &op->row;
@@ -109,7 +109,7 @@ static void change_apply(const struct entry *e, const struct store_op *op)
         return;
     }
     value_peek(row->value, &v);
-    v.version_epoch = e->descriptor->range_epoch;
+    v.version_epoch = version_epoch;
     v.version_index = e->index;
     value_header_write(row->key, &v, copy);
 }
@@ -126,38 +126,78 @@ static bool skips_start(const struct entry *e, uint64_t hold, struct kv_range ra
     return hold % HOLD_STATES != HOLD_LOADING && hold % HOLD_STATES != HOLD_CLOSED;
 }
 
-bool archive_load_run(const struct entry *e, bool has_locks, uint64_t *hold)
+/* A version must not come again, although its first holder was another cluster or other storage, whose indexes say
+ * nothing here. So the epoch rises above those of the arriving rows, and to the one that the sender asks for. Nothing
+ * tells of the versions of deleted keys, or of writes that were lost with a site. The epoch therefore also keeps up
+ * with the seconds of the clock, which pass faster than partitions split. */
+static uint32_t version_base_for(const struct entry *e, struct kv_slice changes, uint64_t asked)
+{
+    constexpr uint64_t clock_start_s = 1767225600; /* The seconds count from 2026, and last until 2161. */
+    constexpr uint64_t epoch_max = UINT32_MAX - (1 << 24);
+    uint64_t clock_s = e->x->clock_ms / 1000, epoch = clock_s > clock_start_s ? clock_s - clock_start_s : 0;
+    if (epoch < asked) epoch = asked;
+    for (struct store_op op; txn_change_next(&changes, &op);) {
+        struct value v;
+        if (op.kind != STORE_PUT || op.row.class != STORE_DATA || !is_well_formed(e, &op)) continue;
+        value_peek(op.row.value, &v);
+        if (epoch <= v.version_epoch) epoch = v.version_epoch + UINT64_C(1);
+    }
+    if (epoch > epoch_max) epoch = epoch_max;
+    const struct descriptor *d = e->descriptor;
+    return epoch > descriptor_version_epoch(d) ? (uint32_t)epoch - d->range_epoch : d->version_base;
+}
+
+static bool arguments_parse(const struct entry *e, struct archive_load *out, uint64_t *epoch)
+{
+    const struct kv_slice *args = e->command->args;
+    uint32_t count = e->command->arg_count;
+    if (count < 4 || (count > 4 && !(entry_has(e->x, ENTRY_VERSION_BASES) && kv_parse_u64(args[4], epoch))))
+        return false;
+    if (count == 6) out->feed = exec_word(args[5], "LIST") ? LOAD_LISTS : LOAD_FLUSHES;
+    return kv_parse_u64(args[2], &out->hold) && args[0].size <= KV_KEY_BYTES_MAX &&
+           kv_slice_cmp(args[0], args[1]) < 0 && (out->feed == LOAD_PLAIN || hold_is_retired(out->hold));
+}
+
+bool archive_load_run(const struct entry *e, bool has_locks, struct archive_load *out)
 {
     const struct descriptor *d = e->descriptor;
     const struct kv_slice *args = e->command->args;
     struct kv_range own = {kv_key_slice(&d->from), kv_key_slice(&d->to)};
-    if (e->command->arg_count != 4 || !kv_parse_u64(args[2], hold) || d->id == KV_PARTITION_SYSTEM ||
-        args[0].size > KV_KEY_BYTES_MAX || kv_slice_cmp(args[0], args[1]) >= 0) {
+    uint64_t epoch = 0;
+    *out = (struct archive_load){.version_base = d->version_base};
+    if (!arguments_parse(e, out, &epoch) || d->id == KV_PARTITION_SYSTEM) {
         entry_refuse(e, KV_BAD_ARGUMENT, "ARCHIVELOAD from to hold changes");
         return false;
     }
+    uint64_t hold = out->hold;
     struct kv_range range = {args[0], own.to.size != 0 && kv_slice_cmp(own.to, args[1]) < 0 ? own.to : args[1]};
     const char *why = changes_refusal(e, args[3], range);
+    out->range = range;
+    out->is_of_exchange = entry_has(e->x, ENTRY_SWAPPED_NAMES) && (hold / HOLD_STATES & HOLD_ROUND_RETIRES) != 0;
     if (!kv_range_has(own, range.from)) {
         entry_refuse(e, KV_BUSY, "the partition has been split");
-    } else if (*hold < d->hold) {
+    } else if (out->is_of_exchange && d->hold % HOLD_STATES == HOLD_LOADING) {
+        out->hold = d->hold; /* A partition that lacks its keys goes on waiting for them, under whatever name. */
+        return true;
+    } else if (hold < d->hold) {
         entry_refuse(e, KV_CONDITION, "another restore or a promotion has taken the keyspace over");
-    } else if (skips_start(e, *hold, range, args[3])) {
+    } else if (skips_start(e, hold, range, args[3])) {
         entry_refuse(e, KV_CURSOR_EXPIRED, "a partition was given up; next: kvctl backup restore DEST --lost");
-    } else if (*hold % HOLD_STATES == HOLD_FILLING && hold_is_of_replay(d->hold)) {
+    } else if (hold % HOLD_STATES == HOLD_FILLING && hold_is_of_replay(d->hold)) {
         entry_refuse(e, KV_DENIED, HOLD_READ_ONLY_WHY);
-    } else if (why != NULL || (!hold_is_of_replay(*hold) && args[3].size > 0)) {
+    } else if (why != NULL || (!hold_is_of_replay(hold) && args[3].size > 0)) {
         entry_refuse(e, KV_BAD_ARGUMENT, why != NULL ? why : "only a replay carries rows");
-    } else if (!hold_is_on(d->hold) && hold_is_on(*hold) && has_locks) {
+    } else if (!hold_is_on(d->hold) && hold_is_on(hold) && has_locks) {
         entry_refuse(e, KV_BUSY, "a transaction holds locks");
     } else {
         struct kv_slice changes = args[3];
-        if (*hold % HOLD_STATES == HOLD_CLOSED && hold_is_of_restore(d->hold)) *hold = d->hold; /* must not lapse */
+        bool is_held = hold_is_of_restore(d->hold) || hold_is_retired(d->hold);
+        if (hold % HOLD_STATES == HOLD_CLOSED && is_held) out->hold = d->hold; /* must not lapse */
+        if (entry_has(e->x, ENTRY_VERSION_BASES) &&
+            (hold_is_of_restore(d->hold) || hold_is_of_restore(hold) || epoch != 0))
+            out->version_base = version_base_for(e, changes, epoch);
         for (struct store_op op; e->x->failed == KV_OK && txn_change_next(&changes, &op);)
-            if (clip(&op, range)) change_apply(e, &op);
-        exec_seal(e->x);
-        resp_put_bulk(e->x->reply, range.to);
-        e->reply->value = kv_buf_slice(e->x->reply);
+            if (clip(&op, range)) change_apply(e, &op, out->version_base + d->range_epoch);
         return true;
     }
     return false;

@@ -432,6 +432,7 @@ static void create(struct exec *x, const struct kv_slice *a, struct kv_arena *ar
         return;
     }
     if (e.live && !retire(x, &old, true, true, arena)) return;
+    k.rule.first_id = hides && entry_has(x, ENTRY_SWAPPED_NAMES) ? k.id : 0;
     k.first_replicas = entry_has(x, ENTRY_AP_QUORUM_RULES) && k.has_stores ? (uint8_t)k.replicas : 0;
     k.first_partition = given + x->place->reserved_ids + 1;
     if (keeps_buckets && kv_keyspace_rule(&k, arena) != KV_OK) x->failed = KV_NO_MEMORY;
@@ -585,28 +586,44 @@ static void show(struct exec *x, const struct exec_entry *e)
     else directory_reply(x, &exec_keyspace_default);
 }
 
+/* Appends the rows of the keyspaces in `names`, and returns their number. */
+static size_t rows_list(struct exec *x, const struct exec_entry *names)
+{
+    struct exec_entry e;
+    struct kv_arena arena = {};
+    size_t count = 0;
+    if (!names->live) return 0;
+    for (struct kv_slice rest = names->value.payload, name; exec_names_next(&rest, &name);) {
+        uint8_t row[EXEC_ROW_NAME_BYTES_MAX];
+        struct kv_keyspace k;
+        if (!exec_load(x, exec_keyspace_row(name, row), &e)) break;
+        if (!e.live) { /* Both rows change in one entry. */
+            x->failed = KV_CORRUPT;
+            break;
+        }
+        if (is_hidden(x, name) && kv_keyspace_decode(e.value.payload, &arena, &k) == KV_OK && keyspace_is_left_out(&k))
+            continue;
+        resp_put_bulk(x->reply, e.value.payload);
+        count++;
+    }
+    kv_arena_free(&arena);
+    return count;
+}
+
+/* KSLIST HIDDEN also lists the hidden keyspaces that an archive follows. */
 void exec_kslist(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
-    (void)a;
-    (void)n;
     struct exec_entry names, e;
-    struct kv_slice rest = {0}, name = {0}, all;
-    size_t count = 1;
-    if (!exec_load(x, kv_str(EXEC_ROW_NAMES), &names) || !directory_load(x, exec_keyspace_default.name, &e)) return;
-    if (names.live) rest = names.value.payload;
-    all = rest;
-    while (exec_names_next(&rest, &name)) count++;
-    resp_put_array(x->reply, count);
-    show(x, &e);
-    while (exec_names_next(&all, &name)) {
-        uint8_t row[EXEC_ROW_NAME_BYTES_MAX];
-        if (!exec_load(x, exec_keyspace_row(name, row), &e)) return;
-        if (!e.live) {
-            x->failed = KV_CORRUPT; /* both rows change in one entry */
-            return;
-        }
-        resp_put_bulk(x->reply, e.value.payload);
+    if (n == 1 && !exec_word(a[0], "HIDDEN")) {
+        exec_deny(x, KV_BAD_ARGUMENT, "KSLIST [HIDDEN]");
+        return;
     }
+    if (!exec_load(x, kv_str(EXEC_ROW_NAMES), &names) || !directory_load(x, exec_keyspace_default.name, &e)) return;
+    size_t start = x->reply->size;
+    show(x, &e);
+    size_t count = 1 + rows_list(x, &names);
+    if (n == 1 && exec_load(x, kv_str(EXEC_ROW_HIDDEN), &names)) count += rows_list(x, &names);
+    resp_insert_header(x->reply, start, RESP_SHAPE_ARRAY, count);
 }
 
 void exec_ksshow(struct exec *x, const struct kv_slice *a, uint32_t n)

@@ -31,6 +31,14 @@ bool restores_allow_hidden(struct exec *x, struct kv_slice name, struct kv_arena
 bool restores_allow_drop(struct exec *x, const struct kv_keyspace *hidden, struct kv_arena *arena);
 bool restores_end_ids(struct exec *x, struct kv_slice name); /* Deletes the keyspace's row of EXEC_ROW_IDS. */
 
+/* exec_restore_undo.c. These keep the users and the functions as they are before or after that restore changes them. */
+bool undo_keep_before(struct exec *x, uint32_t restore);
+bool undo_keep_after(struct exec *x, uint32_t restore);
+bool undo_has_state(struct exec *x, uint32_t restore);
+/* Takes back what restore `undone` has changed of them, as a change of restore `undo`. */
+bool undo_revert(struct exec *x, uint32_t undone, uint32_t undo);
+bool undo_forget(struct exec *x, uint32_t restore);
+
 /* exec_settings.c */
 struct directory_list {
     struct kv_keyspace *list; /* without `default` */

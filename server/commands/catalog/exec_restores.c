@@ -1,3 +1,5 @@
+#include <assert.h>
+
 #include "client/base/endian.h"
 #include "client/wire/database.h"
 #include "server/commands/catalog/exec_directory_impl.h"
@@ -6,8 +8,10 @@
 /* KSRESTORE and KSRESTORES, as restore_record.h describes them.
  *
  * (1) At most one restore swaps at a time.
- * (2) The entry that ends RESTORE_MOVING decides the restore. Until then it can be cancelled, and no target has served
- *     a restored key. That entry also exchanges the names of AP keyspaces, whose rows are not copied. */
+ * (2) The entry that ends RESTORE_RETIRING decides the restore, and exchanges the names of its targets and sources.
+ *     Until then the restore can be cancelled, and no client has seen a restored key.
+ *
+ * Below ENTRY_SWAPPED_NAMES, the entry that ends RESTORE_MOVING decides, and exchanges only AP names. */
 
 struct change {
     struct exec *x;
@@ -31,6 +35,7 @@ bool restores_allow_hidden(struct exec *x, struct kv_slice name, struct kv_arena
     struct exec_entry row;
     struct restore_list list = {0};
     if (!list_load(x, arena, &row, &list)) return false;
+    if (hidden_name_restore(name) == RESTORE_OF_STANDBY && entry_has(x, ENTRY_SWAPPED_NAMES)) return true;
     const struct restore_record *r = restore_list_find(&list, hidden_name_restore(name));
     return (r != nullptr && r->phase == RESTORE_LOADING) ||
            exec_deny(x, KV_CONDITION, "the name '%.*s' is reserved for a restore, which does not run", SHOWN(name));
@@ -63,8 +68,10 @@ static void enter(struct change *c, struct restore_record *r, enum restore_phase
     r->cursor = (struct restore_cursor){0};
 }
 
-static void record_remove(struct restore_list *list, struct restore_record *r)
+static void record_remove(struct change *c, struct restore_record *r)
 {
+    struct restore_list *list = &c->list;
+    if (entry_has(c->x, ENTRY_SWAPPED_NAMES)) (void)undo_forget(c->x, r->id); /* A failure ends the command. */
     memmove(r, r + 1, (size_t)(list->records + --list->count - r) * sizeof *r);
 }
 
@@ -72,10 +79,11 @@ static void record_remove(struct restore_list *list, struct restore_record *r)
 static bool cancel(struct change *c, struct restore_record *r, struct kv_slice why)
 {
     if (r->is_cancelled) return true;
-    if (r->phase >= RESTORE_OPENING) return exec_deny(c->x, KV_CONDITION, "restore %u has succeeded already", r->id);
+    if (r->phase == RESTORE_OPENING || r->phase == RESTORE_ENDED)
+        return exec_deny(c->x, KV_CONDITION, "restore %u has succeeded already", r->id);
     r->is_cancelled = true;
     r->why = why;
-    bool has_cleared = r->phase >= RESTORE_CLEARING;
+    bool has_cleared = restore_has_cleared(r);
     for (struct restore_part *p = r->parts; p < r->parts + r->part_count; p++) p->source = has_cleared ? p->saved : 0;
     enter(c, r, r->phase == RESTORE_LOADING ? RESTORE_ENDED : has_cleared ? RESTORE_CLEARING : RESTORE_OPENING);
     return true;
@@ -104,7 +112,7 @@ static struct restore_record *begin(struct change *c)
             (void)cancel(c, r, kv_str("a later restore of the same keyspace has taken over"));
     for (uint32_t i = 0; list->count == RESTORES_MAX && i < list->count; i++)
         if (list->records[i].phase == RESTORE_ENDED && !keeps_keys(&list->records[i]))
-            record_remove(list, &list->records[i]);
+            record_remove(c, &list->records[i]);
     if (list->count == RESTORES_MAX) {
         exec_deny(c->x, KV_CONDITION, "%d restores run or keep keys, the limit; next: kvctl backup forget ID",
                   RESTORES_MAX);
@@ -147,7 +155,7 @@ static struct kv_keyspace *find(struct directory_list all, uint32_t id)
 
 static struct parties parties_of(struct catalog *all, const struct restore_part *p)
 {
-    return (struct parties){p->target == KV_KEYSPACE_DEFAULT ? &all->own : find(all->named, p->target),
+    return (struct parties){p->target == all->own.id ? &all->own : find(all->named, p->target),
                             find(all->hidden, p->source), find(all->hidden, p->saved)};
 }
 
@@ -169,12 +177,31 @@ static const char *part_refusal(const struct restore_part *p, struct parties k)
     return nullptr;
 }
 
+/* As part_refusal(), from ENTRY_SWAPPED_NAMES on. The source brings its own partitioning. An undo and a standby want
+ * that, but a restore must not lose the labels that the target has gained while it loaded. */
+static const char *exchange_refusal(const struct change *c, const struct restore_record *r,
+                                    const struct restore_part *p, struct parties k)
+{
+    if (k.target == nullptr || !kv_slice_eq(k.target->name, p->name)) return "was dropped or replaced meanwhile";
+    if (k.source == nullptr) return "has lost its hidden keyspace";
+    if (k.source->mode != k.target->mode) return "has another mode by now";
+    if (p->saved != 0 || p->from.size + p->to.size > 0 || p->keeping == RESTORE_REFILLS)
+        return "can only be swapped as a whole";
+    for (const struct restore_part *other = c->asked.parts; other < p; other++)
+        if (other->target == p->target || other->source == p->source) return "is named twice";
+    if (kv_keyspace_is_default(k.target) && k.source->kind != KV_KEY_HASH) return "needs a hash keyspace";
+    bool may_differ = k.target->mode == KV_MODE_AP || r->undoes != 0 || c->asked.token == 0;
+    return may_differ || restore_rows_fit(k.target, k.source) ? nullptr : "has other labels by now";
+}
+
 static bool part_check(struct change *c, const struct restore_record *r, const struct restore_part *p,
                        struct catalog *all)
 {
     struct parties k = parties_of(all, p);
-    const char *why = part_refusal(p, k);
-    if (why == nullptr && c->asked.token == 0 && k.target->mode != KV_MODE_AP) why = "is CP, and needs a token";
+    bool exchanges = entry_has(c->x, ENTRY_SWAPPED_NAMES);
+    const char *why = exchanges ? exchange_refusal(c, r, p, k) : part_refusal(p, k);
+    if (why == nullptr && !exchanges && c->asked.token == 0 && k.target->mode != KV_MODE_AP)
+        why = "is CP, and needs a token";
     if (why == nullptr && ((k.source != nullptr && !restore_list_needs(&c->list, k.source)) ||
                            (k.saved != nullptr && hidden_name_restore(k.saved->name) != r->id)))
         why = "has lost its hidden keyspace";
@@ -184,6 +211,27 @@ static bool part_check(struct change *c, const struct restore_record *r, const s
     budgeted.eviction = p->eviction;
     return settings_check_budget(c->x, &budgeted);
 }
+
+static void feed_take(struct kv_keyspace *k, const struct kv_keyspace *from)
+{
+    assert(k != nullptr && from != nullptr);
+    k->feed_version += k->feed_ms != from->feed_ms;
+    k->feed_ms = from->feed_ms;
+}
+
+/* A source gets the change feed of its target, so that it can list its keys there. */
+static bool sources_prepare(struct change *c, struct restore_record *r, struct catalog *all)
+{
+    enter(c, r, RESTORE_PREPARING);
+    for (const struct restore_part *p = r->parts; p < r->parts + r->part_count; p++) {
+        struct parties k = parties_of(all, p);
+        feed_take(k.source, k.target);
+        if (!directory_put_keyspace(c->x, k.source)) return false;
+    }
+    return directory_touch_names(c->x);
+}
+
+static bool decide(struct change *c, struct restore_record *r, enum restore_phase next);
 
 static bool commit(struct change *c, struct restore_record *r)
 {
@@ -201,8 +249,16 @@ static bool commit(struct change *c, struct restore_record *r)
         if (!part_check(c, r, p, &all)) return false;
     }
     r->token = c->asked.token;
+    bool exchanges = entry_has(c->x, ENTRY_SWAPPED_NAMES);
+    if (exchanges && c->asked.part_count == 0) { /* It has filled keyspaces in place, or concerns only users. */
+        for (struct restore_part *p = r->parts; p < r->parts + r->part_count; p++)
+            *p = (struct restore_part){.name = p->name, .keeping = RESTORE_DISCARDS};
+        if (r->undoes == 0 || undo_has_state(c->x, r->undoes)) return decide(c, r, RESTORE_ENDED);
+        return exec_deny(c->x, KV_CONDITION, "restore %u has kept none of the keys that it replaced", r->undoes);
+    }
     r->parts = c->asked.parts;
     r->part_count = c->asked.part_count;
+    if (exchanges) return r->token == 0 ? decide(c, r, RESTORE_ENDED) : sources_prepare(c, r, &all);
     enter(c, r, RESTORE_CLOSING);
     return true;
 }
@@ -225,6 +281,27 @@ static bool ids_extend(struct exec *x, struct kv_slice name, uint32_t old, uint3
     return exec_put(x, &e.key, kv_slice(ids, sizeof ids), 0, 0);
 }
 
+/* What the operator has set for a CP keyspace stays with its name. Its partitioning and its limit of values belong to
+ * the storage. */
+static void settings_pass(struct restore_part *p, struct kv_keyspace *old, struct kv_keyspace *fresh)
+{
+    fresh->replicas = old->replicas;
+    fresh->target = old->target;
+    fresh->is_target_implied = old->is_target_implied;
+    fresh->zone_count = old->zone_count;
+    memcpy(fresh->zones, old->zones, sizeof fresh->zones);
+    fresh->layout = kv_keyspace_may_adapt(fresh) ? old->layout : KV_LAYOUT_UNSET;
+    fresh->idempotency_retention_ms = old->idempotency_retention_ms;
+    fresh->allows_flushall = old->allows_flushall;
+    feed_take(fresh, old);
+    kv_keyspace_set_budget(fresh, p->budget);
+    fresh->eviction = p->eviction;
+    p->budget = kv_keyspace_budget(old);
+    p->eviction = old->eviction;
+    kv_keyspace_set_budget(old, 0);
+    old->eviction = KV_EVICTION_NONE;
+}
+
 static bool names_exchange(struct change *c, struct restore_part *p, struct parties k, struct directory_list named)
 {
     struct kv_keyspace fresh = *k.source, old = *k.target;
@@ -238,11 +315,13 @@ static bool names_exchange(struct change *c, struct restore_part *p, struct part
     old.former_database = 0;
     old.is_protected = false;
     old.based_on = fresh.id;
+    if (entry_has(c->x, ENTRY_SWAPPED_NAMES)) fresh.rule.first_id = old.rule.first_id = kv_keyspace_first_id(&old);
+    if (old.mode == KV_MODE_CP) settings_pass(p, &old, &fresh);
     p->saved = old.id;
-    p->has_saved_keys = p->keeping == RESTORE_KEEPS;
+    p->has_saved_keys = p->keeping == RESTORE_KEEPS && (old.mode == KV_MODE_AP || p->has_saved_keys);
     if (p->keeping == RESTORE_DISCARDS) p->saved = 0;
     return directory_put_keyspace(c->x, &fresh) && directory_put_keyspace(c->x, &old) &&
-           ids_extend(c->x, fresh.name, old.id, fresh.id);
+           (old.mode == KV_MODE_CP || ids_extend(c->x, fresh.name, old.id, fresh.id));
 }
 
 /* Parts of one keyspace follow each other, and its first part has the budget. */
@@ -257,20 +336,21 @@ static bool budgets_exchange(struct change *c, struct restore_part *p, const str
 }
 
 /* (2). An alteration that is cancelled later would write its old row under the name, so the jobs of both end. */
-static bool decide(struct change *c, struct restore_record *r)
+static bool decide(struct change *c, struct restore_record *r, enum restore_phase next)
 {
+    bool exchanges = entry_has(c->x, ENTRY_SWAPPED_NAMES) && r->phase != RESTORE_MOVING;
     struct catalog all;
     uint32_t renamed[2 * HIDDEN_KEYSPACES_MAX], renamed_count = 0;
     if (!catalog_load(c, &all)) return false;
     for (struct restore_part *p = r->parts; p < r->parts + r->part_count; p++) {
         struct parties k = parties_of(&all, p);
-        if (k.target != nullptr && k.target->mode == KV_MODE_AP && k.source == nullptr)
+        if (k.target != nullptr && (exchanges || k.target->mode == KV_MODE_AP) && k.source == nullptr)
             return cancel(c, r, kv_str("a hidden keyspace was dropped"));
     }
     for (struct restore_part *p = r->parts; p < r->parts + r->part_count; p++) {
         struct parties k = parties_of(&all, p);
         if (k.target == nullptr || (p > r->parts && p[-1].target == p->target)) continue;
-        if (k.target->mode == KV_MODE_CP) {
+        if (k.target->mode == KV_MODE_CP && !exchanges) {
             if (!budgets_exchange(c, p, k.target)) return false;
         } else if (k.source != nullptr) {
             if (!names_exchange(c, p, k, all.named)) return false;
@@ -286,18 +366,30 @@ static bool decide(struct change *c, struct restore_record *r)
     }
     struct restore_record *undone = restore_list_find(&c->list, r->undoes);
     if (undone != nullptr) undone->undone_by = r->id;
-    enter(c, r, RESTORE_OPENING);
+    if (undone != nullptr && exchanges && !undo_revert(c->x, undone->id, r->id)) return false;
+    enter(c, r, next);
     return directory_end_jobs(c->x, renamed, renamed_count, &c->arena) && directory_touch_names(c->x);
+}
+
+static enum restore_phase phase_after(enum restore_phase phase)
+{
+    return phase == RESTORE_RETIRING ? RESTORE_OPENING : phase + 1;
 }
 
 static bool step(struct change *c, struct restore_record *r)
 {
     const struct restore_record *next = &c->asked;
-    if (!restore_is_swapping(r) || next->step == 0 || (next->phase != r->phase && next->phase != r->phase + 1))
+    if (!restore_is_swapping(r) || next->step == 0 || (next->phase != r->phase && next->phase != phase_after(r->phase)))
         return exec_deny(c->x, KV_BAD_ARGUMENT, "restore %u cannot take that step", r->id);
     if (r->phase == RESTORE_SAVING && r->cursor.part < r->part_count)
         r->parts[r->cursor.part].has_saved_keys |= next->cursor.has_saved_keys;
-    if (next->phase == RESTORE_OPENING && r->phase == RESTORE_MOVING && !r->is_cancelled) return decide(c, r);
+    if (next->phase == RESTORE_OPENING && r->phase == RESTORE_MOVING && !r->is_cancelled)
+        return decide(c, r, RESTORE_OPENING);
+    if (next->phase == RESTORE_OPENING && r->phase == RESTORE_RETIRING) {
+        for (uint32_t i = 0; i < r->part_count; i++)
+            r->parts[i].has_saved_keys = i >= next->part_count || next->parts[i].has_saved_keys;
+        return decide(c, r, RESTORE_OPENING);
+    }
     if (next->phase != r->phase) {
         enter(c, r, next->phase);
         return true;
@@ -329,13 +421,17 @@ static const struct restore_record *verb_run(struct change *c, struct kv_slice v
         ok = step(c, r);
     } else if (exec_word(verb, "CANCEL")) {
         ok = cancel(c, r, c->asked.why.size > 0 ? c->asked.why : kv_str("it was cancelled"));
+    } else if (exec_word(verb, "BEFORE") && entry_has(x, ENTRY_SWAPPED_NAMES)) {
+        ok = undo_keep_before(x, r->id);
+    } else if (exec_word(verb, "AFTER") && entry_has(x, ENTRY_SWAPPED_NAMES)) {
+        ok = undo_keep_after(x, r->id);
     } else if (!exec_word(verb, "FORGET")) {
         exec_deny(x, KV_BAD_ARGUMENT, "KSRESTORE BEGIN | RENEW | COMMIT | STEP | CANCEL | FORGET record");
     } else if (r->phase != RESTORE_ENDED) {
         exec_deny(x, KV_CONDITION, "restore %u has not ended; next: kvctl backup undo %u cancels it", r->id, r->id);
     } else {
         c->asked = *r;
-        record_remove(&c->list, r);
+        record_remove(c, r);
         return &c->asked;
     }
     return ok ? r : nullptr;
@@ -359,6 +455,7 @@ void exec_ksrestore(struct exec *x, const struct kv_slice *a, uint32_t)
 {
     struct change c = {.x = x};
     enum kv_err err = restore_record_decode(a[1], &c.arena, &c.asked);
+    if (err == KV_OK && c.asked.phase > RESTORE_ENDED && !entry_has(x, ENTRY_SWAPPED_NAMES)) err = KV_MALFORMED;
     for (uint32_t i = 0; err == KV_OK && i < c.asked.part_count; i++)
         if (!kv_name_is_valid(c.asked.parts[i].name)) err = KV_MALFORMED;
     if (err == KV_NO_MEMORY) x->failed = err;

@@ -197,7 +197,7 @@ static bool raise_value_limit(struct exec *x, struct kv_keyspace *k, struct kv_s
 static bool change(struct exec *x, struct kv_keyspace *k, const struct kv_slice *a, struct kv_arena *arena)
 {
     if (exec_word(a[1], "PROTECT")) return parse_switch(x, a[2], &k->is_protected);
-    if (exec_word(a[1], "FLUSHALL") && k->id != KV_KEYSPACE_DEFAULT)
+    if (exec_word(a[1], "FLUSHALL") && !kv_keyspace_is_default(k))
         return exec_deny(x, KV_BAD_ARGUMENT, "the reach of FLUSHALL is a setting of keyspace 'default'");
     if (exec_word(a[1], "FLUSHALL")) return parse_switch(x, a[2], &k->allows_flushall);
     if (exec_word(a[1], "DATABASE")) return renumber(x, k, a[2], arena);

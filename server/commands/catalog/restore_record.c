@@ -46,7 +46,7 @@ static enum kv_err record_read(struct kv_feed_input *in, struct kv_arena *arena,
     r->id = (uint32_t)kv_feed_get_number(in, UINT32_MAX);
     r->undoes = (uint32_t)kv_feed_get_number(in, UINT32_MAX);
     r->undone_by = (uint32_t)kv_feed_get_number(in, UINT32_MAX);
-    r->phase = (enum restore_phase)kv_feed_get_number(in, RESTORE_ENDED);
+    r->phase = (enum restore_phase)kv_feed_get_number(in, RESTORE_RETIRING);
     r->is_cancelled = kv_feed_get_number(in, 1) != 0;
     r->step = kv_feed_get_number(in, UINT64_MAX);
     r->renewals = kv_feed_get_number(in, UINT64_MAX);
@@ -117,7 +117,7 @@ bool restore_list_needs(const struct restore_list *list, const struct kv_keyspac
 {
     for (uint32_t i = 0; i < list->count; i++)
         if (record_needs(&list->records[i], hidden)) return true;
-    return false;
+    return hidden_name_restore(hidden->name) == RESTORE_OF_STANDBY;
 }
 
 struct kv_slice hidden_name(uint32_t restore, uint32_t number, char out[KV_NAME_BYTES_MAX + 1])

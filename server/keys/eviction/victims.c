@@ -41,7 +41,7 @@ struct victims {
     struct worker *w;
     const struct recency *recency;
     enum kv_eviction policy;
-    uint32_t group, range_epoch;
+    uint32_t group, version_epoch;
     uint64_t life;
     uint64_t keys;
     uint64_t index;  /* of its last entry */
@@ -65,7 +65,7 @@ struct victims *victims_create(struct group *g, const struct recency *recency, e
                           .recency = recency,
                           .policy = policy,
                           .group = g->id,
-                          .range_epoch = g->descriptor.range_epoch,
+                          .version_epoch = descriptor_version_epoch(&g->descriptor),
                           .life = g->life,
                           .next = g->descriptor.from};
     return v;
@@ -87,7 +87,7 @@ void victims_destroy(struct victims *v)
 
 bool victims_are_of(const struct victims *v, const struct group *g)
 {
-    return v->life == g->life && v->range_epoch == g->descriptor.range_epoch;
+    return v->life == g->life && v->version_epoch == descriptor_version_epoch(&g->descriptor);
 }
 
 double victims_worth(const struct victims *v)
@@ -143,7 +143,7 @@ static double worth_of(const struct victims *v, const struct group *g, struct kv
     double worth = recency_worth(v->recency, key, (uint32_t)(worker_event_now_ns(v->w) / KV_MS(1)));
     if (worth > 0) return worth;
     double index = (double)value.version_index, order = index / (index + (double)g->applied + 1);
-    return unknown_worth_max * (1 + (value.version_epoch == v->range_epoch) + order) / 3;
+    return unknown_worth_max * (1 + (value.version_epoch == v->version_epoch) + order) / 3;
 }
 
 /* ---- the sweep ---- */

@@ -108,8 +108,9 @@ static void sync_partitions(struct worker *w, uint64_t now_ns)
         if (!group_leads(g) || !group_has_caught_up(g) || g->descriptor.frozen_merge != 0) continue;
         const struct kv_keyspace *k = keyspaces_find(w, g->descriptor.keyspace);
         if (k == NULL || k->feed_version == 0) continue;
+        bool is_listing = k->based_on == 0 && hold_is_retired(g->descriptor.hold); /* Nobody can read that yet. */
         if (k->feed_version > g->descriptor.feed_version ||
-            (trims && g->descriptor.feed_ms != 0 && feed_log_needs_trim(g)))
+            (trims && !is_listing && g->descriptor.feed_ms != 0 && feed_log_needs_trim(g)))
             propose_sync(g, k);
     }
 }
@@ -123,5 +124,6 @@ void feed_tick(struct worker *w, uint64_t now_ns)
     if (w->stopping) feed_watches_stop(w);
     if (w->stopping || w->poisoned || now_ns < w->feed->sync_ns) return;
     w->feed->sync_ns = now_ns + KV_MS(SYNC_MS);
+    feed_watches_tick(w);
     if (has_any_setting(w)) sync_partitions(w, now_ns);
 }

@@ -127,7 +127,7 @@ static void record_changes(const struct applying *a)
     struct kv_buf events = {0};
     struct joining joining = {0};
     for (uint32_t i = 0; i < x->op_count; i++) {
-        struct kv_event e = {.version = {g->descriptor.range_epoch, a->index}, .time_ms = g->clock_ms};
+        struct kv_event e = {.version = {descriptor_version_epoch(&g->descriptor), a->index}, .time_ms = g->clock_ms};
         if (!event_of(a, &latest, &x->ops[i], &e)) continue;
         if (e.type == KV_EVENT_PUT && !e.has_value) join_value(a, &joining, &x->ops[i], &e);
         size_t start = events.size, size = 0;

@@ -59,7 +59,7 @@ bool feed_log_is_at_head(struct group *g, struct kv_slice segment, const struct 
 {
     struct exec x = {0};
     struct segment s;
-    return g->descriptor.feed_ms != 0 && is_current(g, segment, q->epoch) &&
+    return g->descriptor.feed_ms != 0 && !hold_is_retired(g->descriptor.hold) && is_current(g, segment, q->epoch) &&
            segment_open(&s, g, &x, segment, q->epoch) && s.head == q->offset;
 }
 
@@ -90,7 +90,7 @@ static void refuse(struct kv_reply *reply, enum kv_err err, const char *why)
     reply->detail = kv_str(why);
 }
 
-static void segment_read(const struct segment *s, uint64_t offset, struct kv_reply *reply)
+static void segment_read(const struct segment *s, uint64_t offset, bool is_retired, struct kv_reply *reply)
 {
     struct kv_buf events = {0};
     if (offset < s->floor) {
@@ -106,10 +106,26 @@ static void segment_read(const struct segment *s, uint64_t offset, struct kv_rep
             page.epoch = s->next_epoch;
             page.from = s->next_from;
             page.to = s->split_at;
+            page.offset = is_retired ? FEED_RETIRED : 0;
         }
         page_reply(s->x, &page);
     }
     kv_buf_free(&events);
+}
+
+/* Replies with the start of the newest listing that began at that key. */
+static void listing_find(struct group *g, struct exec *x, struct kv_slice anchor, struct kv_reply *reply)
+{
+    struct feed_page page = {.from = anchor};
+    struct segment s;
+    for (bool has_anchor = segment_open(&s, g, x, anchor, 0); has_anchor && segment_next_at_anchor(&s, g);) {
+        if (s.first_to.size == 0) continue;
+        page.epoch = segment_epoch(&s);
+        page.to = s.first_to;
+        page.offset = s.listing_offset;
+    }
+    if (page.epoch == 0) refuse(reply, KV_CURSOR_EXPIRED, "");
+    else page_reply(x, &page);
 }
 
 void feed_log_read(struct group *g, struct exec *x, const struct kv_slice *args, struct kv_reply *reply)
@@ -125,6 +141,8 @@ void feed_log_read(struct group *g, struct exec *x, const struct kv_slice *args,
         refuse(reply, KV_BUSY, "the partition has been split");
     } else if (d->feed_ms == 0) {
         refuse(reply, d->feed_version < q.version ? KV_BUSY : KV_NO_FEED, "");
+    } else if (q.epoch == 0 && q.offset == FEED_AT_LISTING) {
+        listing_find(g, x, args[0], reply);
     } else if (!segment_open(&s, g, x, q.epoch == 0 ? range.from : args[0], q.epoch == 0 ? d->range_epoch : q.epoch)) {
         refuse(reply, KV_CONDITION, "");
     } else if (q.epoch == 0) {
@@ -133,7 +151,7 @@ void feed_log_read(struct group *g, struct exec *x, const struct kv_slice *args,
     } else if (s.next_epoch == 0 && !is_current(g, args[0], q.epoch)) { /* deleted, or ended while the feed was off */
         refuse(reply, KV_CURSOR_EXPIRED, "");
     } else {
-        segment_read(&s, q.offset, reply);
+        segment_read(&s, q.offset, hold_is_retired(d->hold), reply);
     }
     if (x->reply->failed) refuse(reply, KV_BUSY, "out of memory");
     else reply->value = kv_buf_slice(x->reply);

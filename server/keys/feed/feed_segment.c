@@ -44,8 +44,9 @@ static bool header_read(struct segment *s, struct kv_slice key, struct kv_slice 
     if (s->is_of_archive) {
         s->archive_clock = kv_feed_get_number(&in, UINT64_MAX);
         s->origin = (uint8_t)kv_feed_get_number(&in, UINT8_MAX);
-        s->first_to = kv_feed_get_bytes(&in, KV_KEY_BYTES_MAX);
     }
+    s->first_to = s->is_of_archive || in.rest.size > 0 ? kv_feed_get_bytes(&in, KV_KEY_BYTES_MAX) : kv_str("");
+    if (!s->is_of_archive && s->first_to.size > 0) s->listing_offset = kv_feed_get_number(&in, INT64_MAX);
     return (!in.failed && s->floor <= s->head) || fail(s, KV_CORRUPT);
 }
 
@@ -86,6 +87,21 @@ bool segment_next(struct segment *s, const struct group *g)
     return header_read(s, row.key, row.value);
 }
 
+bool segment_next_at_anchor(struct segment *s, const struct group *g)
+{
+    struct segment next = *s;
+    if (!segment_next(&next, g) || next.name_size != s->name_size ||
+        memcmp(next.name, s->name, s->name_size - EPOCH_BYTES) != 0)
+        return false;
+    *s = next;
+    return true;
+}
+
+uint32_t segment_epoch(const struct segment *s)
+{
+    return be32_get(s->name + s->name_size - EPOCH_BYTES) & ~SEGMENT_OF_ARCHIVE;
+}
+
 static void put(const struct segment *s, uint64_t place, struct kv_slice payload)
 {
     struct segment_key memory;
@@ -115,8 +131,9 @@ void segment_save(const struct segment *s)
     if (s->is_of_archive) {
         kv_feed_put_number(&header, s->archive_clock);
         kv_feed_put_number(&header, s->origin);
-        kv_feed_put_bytes(&header, s->first_to);
     }
+    if (s->is_of_archive || s->first_to.size > 0) kv_feed_put_bytes(&header, s->first_to);
+    if (!s->is_of_archive && s->first_to.size > 0) kv_feed_put_number(&header, s->listing_offset);
     if (header.failed) s->x->failed = KV_NO_MEMORY;
     put(s, HEADER_PLACE, kv_buf_slice(&header));
     kv_buf_free(&header);

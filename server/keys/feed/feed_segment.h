@@ -16,10 +16,14 @@ struct segment {
     uint32_t next_epoch;                 /* 0: not closed */
     struct kv_slice next_from, split_at; /* borrowed from the store, or from the caller */
 
+    /* Where the partition ended when the archive's stream, or the feed's newest listing, began in this segment. It is
+     * borrowed, and empty if neither has. */
+    struct kv_slice first_to;
+    uint64_t listing_offset;
+
     bool is_of_archive;       /* the members below are stored only then */
     uint64_t archive_clock;   /* no earlier record has a later one, and no later record an earlier one */
     uint8_t origin;           /* enum archive_origin */
-    struct kv_slice first_to; /* where the partition ended, if the stream began with this segment; borrowed */
 };
 struct segment_key {
     uint8_t bytes[STORE_KEY_BYTES_MAX];
@@ -29,6 +33,9 @@ struct segment_key {
 bool segment_open(struct segment *s, struct group *g, struct exec *x, struct kv_slice from, uint32_t epoch);
 /* The partition's next segment of the same `is_of_archive`, or the first if s->name_size is 0. False: none. */
 bool segment_next(struct segment *s, const struct group *g);
+/* Moves to the next segment of the same anchor, which has a higher epoch. False: there is none. */
+bool segment_next_at_anchor(struct segment *s, const struct group *g);
+uint32_t segment_epoch(const struct segment *s); /* without SEGMENT_OF_ARCHIVE */
 void segment_save(const struct segment *s);
 void segment_append(struct segment *s, struct kv_slice event); /* saving the header is left to the caller */
 void segment_trim(struct segment *s, uint64_t floor);

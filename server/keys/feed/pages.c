@@ -118,7 +118,8 @@ static void fetched(struct request *r, const struct kv_reply *reply)
         return;
     }
     worker_turn(p->w);
-    if (reply->err == KV_OK && p->query.wait_ms != 0 && p->content.events.size == 0 && p->content.epoch == 0) {
+    if (reply->err == KV_OK && p->query.wait_ms != 0 && p->content.events.size == 0 && p->content.epoch == 0 &&
+        !feed_page_is_retired(&p->content)) {
         kv_list_append(&s->unsent, &p->in_state);
         /* A leader that is stopping does not wait. */
         if (env_now_ns(p->w->env) < p->since_ns + KV_MS(RETRY_MS)) rest(p);

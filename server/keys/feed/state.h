@@ -18,6 +18,7 @@ struct feed_state { /* worker.feed */
 };
 
 void feed_watches_run(struct worker *w);
+void feed_watches_tick(struct worker *w);
 void feed_watches_stop(struct worker *w);
 void feed_polls_tick(struct worker *w, uint64_t now_ns);
 void feed_polls_free(struct worker *w);

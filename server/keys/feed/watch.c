@@ -9,7 +9,10 @@
 /* A watch reads one segment for each span of its cursor, and keeps the events that fall in the span.
  *
  * At the end of a split segment the span is cut in two. After a merge two spans read the same segment, each for its
- * own keys, so neither needs to wait for the other's old segment. They are joined when their offsets meet. */
+ * own keys, so neither needs to wait for the other's old segment. They are joined when their offsets meet.
+ *
+ * A restore gives the keyspace's name to other storage. A watch then reads the retired storage to its end, and starts
+ * anew at the listing of the successor (feed_log.h). */
 
 struct tap { /* kv_span.context */
     struct page_reader reader;
@@ -28,6 +31,9 @@ struct feed_watch {
     struct tap starter; /* of a watch from now on: asks one partition after the other for its head */
     struct kv_buf starter_key;
     uint32_t at; /* the span that is read next */
+    bool awaits_swap;     /* A span has reached the end of a retired partition. */
+    bool has_moved;       /* It has gone on to a successor, and so starts at a listing. */
+    bool has_given_event; /* A batch that has cannot move, since the events refer to its spans. */
     enum kv_err err;
     uint8_t prefix[];
 };
@@ -131,7 +137,7 @@ static bool follow(struct feed_watch *watch, uint32_t at)
 
 bool feed_watch_settle(struct feed_watch *watch)
 {
-    bool has_changed = false;
+    bool has_changed = watch->options.is_batch && watch->has_moved;
     for (uint32_t i = 0; i < watch->cursor.count; i++) has_changed |= follow(watch, i);
     for (uint32_t i = watch->cursor.count; i-- > 1;) {
         const struct kv_span *span = &watch->cursor.spans[i];
@@ -150,11 +156,24 @@ static bool has_started(const struct feed_watch *watch)
     return watch->starter_key.size == 0;
 }
 
+static bool start_in(struct feed_watch *watch, const struct kv_keyspace *k)
+{
+    struct kv_key first;
+    kv_key_start(k->kind, k->id, &first);
+    kv_key_end(k->kind, k->id, &watch->end);
+    watch->cursor.keyspace = k->id;
+    watch->cursor.kind = k->kind;
+    kv_buf_clear(&watch->starter_key);
+    kv_buf_append_slice(&watch->starter_key, kv_key_slice(&first));
+    return !watch->starter_key.failed;
+}
+
 static bool start(struct feed_watch *watch)
 {
     struct kv_buf *key = &watch->starter_key;
     while (!has_started(watch) && watch->err == KV_OK) {
         struct kv_span span = {.from = kv_buf_slice(key), .segment = kv_buf_slice(key)};
+        span.offset = watch->has_moved ? FEED_AT_LISTING : 0;
         const struct feed_page *page = page_of(&watch->starter, &span, PAGE_FRESH);
         if (page == NULL) return false;
         span.segment = page->from;
@@ -197,6 +216,9 @@ static bool span_next(struct feed_watch *watch, uint32_t at, struct kv_event *ou
             if (is_wanted(watch, span_range(watch, at), out)) return true;
         } else if (page->epoch != 0) {
             return false; /* until it is settled */
+        } else if (feed_page_is_retired(page)) {
+            watch->awaits_swap = true;
+            return false;
         } else {
             tap->has_caught_up = watch->options.catches_up && page->is_last;
             page_detach(&tap->reader);
@@ -205,16 +227,58 @@ static bool span_next(struct feed_watch *watch, uint32_t at, struct kv_event *ou
     return false;
 }
 
-/* A span keeps its turn to the end of its page, and the next page is rarely there at once. */
-enum kv_err feed_watch_next(struct feed_watch *watch, struct kv_event *out)
+static bool is_at_retired_end(const struct feed_watch *watch, uint32_t at)
 {
-    for (bool is_worth_a_round = start(watch); is_worth_a_round;) {
+    const struct tap *tap = watch->cursor.spans[at].context;
+    const struct feed_page *page;
+    if (tap->has_caught_up || waits_for_neighbour(watch, at)) return !tap->has_caught_up;
+    return tap->reader.page != NULL && tap->has_begun && tap->unread.rest.size == 0 &&
+           page_get(&tap->reader, &page) == KV_OK && feed_page_is_retired(page);
+}
+
+/* Goes on to the successor once the replaced storage has no more events. True: it has. */
+static bool move_on(struct feed_watch *watch)
+{
+    if (watch->err == KV_NO_KEYSPACE && keyspaces_current(watch->w, watch->options.keyspace) != NULL)
+        watch->err = KV_CURSOR_EXPIRED; /* The replaced storage was deleted. */
+    if (!watch->awaits_swap || watch->err != KV_OK || (watch->options.is_batch && watch->has_given_event)) return false;
+    const struct kv_keyspace *old = keyspaces_find(watch->w, watch->cursor.keyspace);
+    if (old == NULL || old->based_on == 0) return false;
+    for (uint32_t i = 0; i < watch->cursor.count; i++)
+        if (!is_at_retired_end(watch, i)) return false;
+    const struct kv_keyspace *next = keyspaces_find(watch->w, old->based_on);
+    if (next == NULL) return fail(watch, KV_CURSOR_EXPIRED);
+    while (watch->cursor.count > 0) span_remove(watch, watch->cursor.count - 1);
+    page_detach(&watch->starter.reader);
+    watch->at = 0;
+    watch->awaits_swap = false;
+    watch->has_moved = true;
+    watch->err = start_in(watch, next) ? KV_OK : KV_NO_MEMORY;
+    return true;
+}
+
+/* A span keeps its turn to the end of its page, and the next page is rarely there at once. */
+static bool spans_next(struct feed_watch *watch, struct kv_event *out)
+{
+    bool is_worth_a_round = start(watch) && !(watch->options.is_batch && watch->has_moved);
+    while (is_worth_a_round) {
+        watch->awaits_swap = false;
         for (uint32_t i = 0; i < watch->cursor.count && watch->err == KV_OK; i++) {
-            if (span_next(watch, watch->at, out)) return KV_OK;
+            if (span_next(watch, watch->at, out)) return true;
             watch->at = (watch->at + 1) % watch->cursor.count;
         }
         is_worth_a_round = watch->err == KV_OK && !watch->options.is_batch && feed_watch_settle(watch);
     }
+    return false;
+}
+
+enum kv_err feed_watch_next(struct feed_watch *watch, struct kv_event *out)
+{
+    do {
+        if (!spans_next(watch, out)) continue;
+        watch->has_given_event = true;
+        return KV_OK;
+    } while (move_on(watch));
     return watch->err != KV_OK ? watch->err : KV_BUSY;
 }
 
@@ -263,24 +327,30 @@ const char *feed_watch_why(const struct feed_watch *watch)
     return explain(watch->err);
 }
 
+/* Whether the cursor is of storage that has had the name of `k`. KV_LOADING: this node does not know the swap yet. */
+static enum kv_err cursor_check(const struct worker *w, const struct kv_cursor *c, const struct kv_keyspace *k)
+{
+    const struct kv_keyspace *own = keyspaces_find(w, c->keyspace);
+    if (c->cluster != le32_get(w->cluster_id)) return KV_BAD_ARGUMENT;
+    if (own == NULL)
+        return k->rule.first_id != 0 && keyspaces_is_gone(w, c->keyspace) ? KV_CURSOR_EXPIRED : KV_BAD_ARGUMENT;
+    if (own->based_on == 0 && keyspaces_is_hidden(w, own->id)) return KV_LOADING;
+    return keyspaces_current(w, own->id) == k && own->kind == c->kind ? KV_OK : KV_BAD_ARGUMENT;
+}
+
 static enum kv_err place(struct feed_watch *watch, const struct kv_keyspace *k, struct kv_slice text, const char **why)
 {
     struct kv_cursor *c = &watch->cursor;
-    uint32_t cluster = le32_get(watch->w->cluster_id);
-    kv_key_end(k->kind, k->id, &watch->end);
     if (text.size == 0) {
-        struct kv_key first;
-        kv_key_start(k->kind, k->id, &first);
-        *c = (struct kv_cursor){.cluster = cluster, .keyspace = k->id, .kind = k->kind};
-        kv_buf_append_slice(&watch->starter_key, kv_key_slice(&first));
-        return watch->starter_key.failed ? KV_BUSY : KV_OK;
+        c->cluster = le32_get(watch->w->cluster_id);
+        return start_in(watch, k) ? KV_OK : KV_BUSY;
     }
     enum kv_err err = kv_cursor_decode(text, c);
     if (err != KV_OK) return err == KV_MALFORMED ? KV_BAD_ARGUMENT : KV_BUSY;
-    if (c->cluster != cluster || c->keyspace != k->id || c->kind != k->kind) {
-        *why = "the cursor is of another keyspace or cluster";
-        return KV_BAD_ARGUMENT;
-    }
+    err = cursor_check(watch->w, c, k);
+    if (err == KV_BAD_ARGUMENT) *why = "the cursor is of another keyspace or cluster";
+    if (err != KV_OK) return err;
+    kv_key_end(c->kind, c->keyspace, &watch->end);
     for (uint32_t i = 0; i < c->count; i++) {
         c->spans[i].context = tap_make(watch);
         if (c->spans[i].context == NULL) return KV_BUSY;
@@ -300,7 +370,7 @@ static enum kv_err admit(const struct worker *w, const struct kv_keyspace *k)
 enum kv_err feed_watch_open(struct worker *w, const struct feed_watch_options *o, struct feed_watch **out,
                             const char **why)
 {
-    const struct kv_keyspace *k = keyspaces_find(w, o->keyspace);
+    const struct kv_keyspace *k = keyspaces_current(w, o->keyspace);
     enum kv_err err = admit(w, k);
     struct feed_watch *watch = err == KV_OK ? calloc(1, sizeof *watch + o->prefix.size) : NULL;
     if (watch == NULL) {
@@ -310,6 +380,7 @@ enum kv_err feed_watch_open(struct worker *w, const struct feed_watch_options *o
     }
     watch->w = w;
     watch->options = *o;
+    watch->options.keyspace = kv_keyspace_first_id(k);
     watch->options.prefix.data = watch->prefix;
     if (o->prefix.size > 0) memcpy(watch->prefix, o->prefix.data, o->prefix.size);
     watch->starter = (struct tap){.reader.arrived = page_arrived, .watch = watch};
@@ -354,6 +425,16 @@ void feed_watches_run(struct worker *w)
     for (struct kv_list *at; (at = kv_list_pop(&due)) != NULL;) {
         const struct feed_watch_options *o = &container_of(at, struct feed_watch, in_ready)->options;
         o->ready(o->context);
+    }
+}
+
+/* No page tells a watch that the swap has been decided or cancelled. */
+void feed_watches_tick(struct worker *w)
+{
+    kv_list_each(at, &w->feed->watches)
+    {
+        struct feed_watch *watch = container_of(at, struct feed_watch, in_watches);
+        if (watch->awaits_swap) make_ready(watch);
     }
 }
 

@@ -1,11 +1,16 @@
 #include "server/protocol/admin/health.h"
 
+#include <stdio.h>
+
 #include "server/ap/quorum.h"
 #include "server/backup/archive/archive.h"
+#include "server/backup/restore/swap.h"
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/owners.h"
 #include "server/cluster/upgrade.h"
+#include "server/commands/catalog/restore_record.h"
+#include "server/core/feature.h"
 #include "server/replica/group/state.h"
 #include "server/replica/reshape/birth.h"
 #include "server/request/request.h"
@@ -17,13 +22,12 @@ struct health_leaders health_leaders(const struct worker *w)
     const struct partition *p;
     uint64_t now_ns = env_now_ns(w->env);
     bool is_excused = now_ns < w->replicas->leaders_excused_ns;
-    struct health_leaders l = {.is_map_whole = map_is_whole(w, keyspaces_find(w, KV_KEYSPACE_DEFAULT))};
+    struct health_leaders l = {.is_map_whole = map_is_whole(w, keyspaces_default(w))};
     l.is_lacking = !l.is_map_whole && !is_excused;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
         const struct kv_keyspace *k = keyspaces_find(w, map_descriptor(p)->keyspace);
-        if (k == NULL || k->mode == KV_MODE_AP || k->id == KV_KEYSPACE_SYSTEM) continue;
-        if (map_is_silent(p) && k->id != KV_KEYSPACE_DEFAULT)
-            continue; /* a lost keyspace keeps no node from starting */
+        if (k == NULL || k->mode == KV_MODE_AP || keyspace_is_hidden(k)) continue;
+        if (map_is_silent(p) && !kv_keyspace_is_default(k)) continue; /* a lost keyspace keeps no node from starting */
         l.partitions++;
         if (map_is_led(w, p)) continue;
         l.leaderless++;
@@ -99,7 +103,12 @@ void health_fill_beat(const struct worker *w, struct peer_beat *beat)
 void health_finalize_start(struct request *r)
 {
     char why[128];
-    enum kv_err err = upgrade_finalize(r->w, r->body.args, r->body.arg_count, why, sizeof why);
+    uint32_t swap = feature_level(r->w) < FEATURE_LEVEL_TOP ? swap_running(r->w) : 0;
+    if (swap != 0)
+        (void)snprintf(why, sizeof why, "restore %u is swapping; next: wait for it, or kvctl backup undo %u", swap,
+                       swap);
+    enum kv_err err =
+        swap != 0 ? KV_CONDITION : upgrade_finalize(r->w, r->body.args, r->body.arg_count, why, sizeof why);
     struct kv_reply reply = {.applied = KV_APPLIED_YES, .node = r->w->node_id, .value = kv_str("$2\r\nOK\r\n")};
     if (err == KV_OK) request_finish(r, &reply);
     else request_fail(r, err, why);

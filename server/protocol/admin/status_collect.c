@@ -5,6 +5,7 @@
 #include "server/cluster/map.h"
 #include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
+#include "server/commands/catalog/restore_record.h"
 #include "server/core/feature.h"
 #include "server/keys/eviction/quota.h"
 #include "server/keys/expiry/clock_reset.h"
@@ -142,6 +143,10 @@ void status_keyspaces(const struct worker *w, struct status_groups groups, struc
         out->at[k - all].led_keys += g->keys;
         if (g->bytes != STATUS_UNKNOWN) out->at[k - all].led_bytes += g->bytes;
     }
+    uint32_t named = 0;
+    for (uint32_t i = 0; i < out->count; i++)
+        if (!keyspace_is_hidden(&all[i])) out->at[named++] = out->at[i];
+    out->count = named;
 }
 
 /* ---- the node ---- */

@@ -4,6 +4,7 @@
 #include "client/base/hash.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
+#include "server/cluster/keyspaces.h"
 #include "server/keys/feed/wakeups.h"
 #include "server/protocol/gateway/blocking_impl.h"
 
@@ -43,6 +44,7 @@ static bool is_key(const struct blocked_key *k, uint32_t keyspace, struct kv_sli
 struct blocked_key *blocked_key_of(struct worker *w, uint32_t keyspace, struct kv_slice name, struct blocked_want want)
 {
     if (!blocking_make(w)) return NULL;
+    keyspace = keyspaces_first_id(w, keyspace);
     uint64_t hash = kv_hash64(name, (uint64_t)turn_of(want) << 32 | keyspace) | 1;
     struct blocked_key *known = kv_map_get(&w->blocking->by_hash, hash);
     if (known != NULL && is_key(known, keyspace, name, want)) return known;
@@ -96,7 +98,8 @@ struct request *blocked_key_request(struct blocked_key *k, enum kv_op op, const 
 {
     struct request *r = request_make(k->w);
     if (r == NULL) return NULL;
-    r->body = (struct kv_request){.op = op, .args = args, .arg_count = count, .keyspace = k->keyspace};
+    r->body = (struct kv_request){.op = op, .args = args, .arg_count = count};
+    r->body.keyspace = keyspaces_current_id(k->w, k->keyspace);
     r->internal = true;
     r->owner = k;
     return r;

@@ -129,7 +129,8 @@ struct gate_services {
     /* The user is still what it was when done() told its mark: there, with that password and that binding. */
     bool (*user_is_current)(void *node, struct kv_slice user, uint64_t mark);
     uint32_t (*followers_of)(void *node, uint32_t keyspace); /* owners_followers() */
-    uint32_t (*keyspace)(void *node, struct kv_slice name); /* id of a keyspace by name; 0: this node knows none */
+    uint32_t (*keyspace)(void *node,
+                         struct kv_slice name); /* kv_keyspace_first_id() by name; 0: this node knows none */
     uint32_t (*database)(void *node, uint32_t number);      /* likewise by the number of SELECT, or it is unsure */
     uint32_t (*database_of)(void *node, uint32_t keyspace); /* that number, or KV_DATABASE_NONE */
     bool (*has_transactions)(void *node, uint32_t keyspace); /* may be NULL: never */

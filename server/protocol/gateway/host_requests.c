@@ -1,6 +1,7 @@
 #include <assert.h>
 
 #include "client/base/prefetch.h"
+#include "server/cluster/keyspaces.h"
 #include "server/protocol/gateway/host_impl.h"
 
 /* Requests between gate_services.submit() and gate_ops.reply(). Replies reach the gate as they come; a gate that must
@@ -160,6 +161,15 @@ static bool enter_queue(struct conn *c, struct request *r, uint64_t queue_id)
     return c->gate.is_node ? order_link_append(&c->link_order, r) : order_append(&c->order, r, queue_id);
 }
 
+/* An encoded key, such as the cursor of a scan, cannot follow its keyspace's name. */
+static bool has_replaced_key(const struct worker *w, const struct kv_request *body)
+{
+    if (kv_op_info(body->op) == nullptr || body->arg_count == 0 || body->args[0].size < sizeof(uint32_t)) return false;
+    enum kv_cmd_right right = kv_op_right(body->op);
+    if (right != KV_CMD_RIGHT_READ_BY_KEY && right != KV_CMD_RIGHT_WRITE_BY_KEY) return false;
+    return keyspaces_current_id(w, kv_key_keyspace(body->args[0])) != kv_key_keyspace(body->args[0]);
+}
+
 static void start(struct gate *g, const struct kv_request *body, size_t cost, uint64_t queue_id)
 {
     struct conn *c = conn_of(g);
@@ -191,6 +201,7 @@ static void start(struct gate *g, const struct kv_request *body, size_t cost, ui
     if (!g->is_node) traffic_begin(r);
     if (!enter_queue(c, r, queue_id)) request_fail(r, KV_BUSY, "out of memory");
     else if (g->is_node) request_start(r);
+    else if (has_replaced_key(w, body)) request_fail(r, KV_NO_KEYSPACE, "a restore has replaced it");
     else access_start(r, &g->caller, &g->peer);
 }
 
@@ -199,6 +210,15 @@ enum kv_err host_submit(struct gate *g, const struct kv_request *body)
     struct conn *c = conn_of(g);
     struct worker *w = c->h->w;
     uint64_t queue_id = 0;
+    struct kv_request followed;
+    uint32_t named_id = body->keyspace == KV_KEYSPACE_SYSTEM ? KV_KEYSPACE_DEFAULT : body->keyspace;
+    uint32_t current_id = g->is_node ? named_id : keyspaces_current_id(w, named_id);
+    if (current_id != named_id) { /* A restore has given the name to other storage, with other partitions. */
+        followed = *body;
+        followed.keyspace = current_id;
+        followed.pinned = false;
+        body = &followed;
+    }
     if (!g->is_node && g->pending >= w->config->requests_max) return KV_BUSY;
     size_t cost = g->ops->ordered ? window_cost(body) : 0;
     if (is_beyond_window(c, cost)) return KV_BUSY;

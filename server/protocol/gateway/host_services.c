@@ -5,6 +5,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/net/peer.h"
 #include "server/cluster/owners.h"
+#include "server/commands/catalog/restore_record.h"
 #include "server/commands/entry_rules.h"
 #include "server/core/feature.h"
 #include "server/protocol/gateway/auth.h"
@@ -100,22 +101,23 @@ static uint64_t checkpoint_ms(void *node)
 static uint32_t keyspace_named(void *node, struct kv_slice name)
 {
     const struct kv_keyspace *k = keyspaces_named(node, name);
-    return k == NULL ? 0 : k->id;
+    return k == NULL || keyspace_is_hidden(k) ? 0 : kv_keyspace_first_id(k);
 }
 
 static const struct kv_keyspace *settings(void *node, uint32_t id, uint32_t number)
 {
-    return number != 0 ? keyspaces_of_database(node, number) : keyspaces_find(node, id);
+    return number != 0 ? keyspaces_of_database(node, number) : keyspaces_current(node, id);
 }
 
 static const struct kv_keyspace *ap_keyspace(void *node, uint32_t id)
 {
-    return keyspaces_is_ap(node, id) ? keyspaces_find(node, id) : NULL;
+    const struct kv_keyspace *k = keyspaces_current(node, id);
+    return k != nullptr && k->mode == KV_MODE_AP ? k : nullptr;
 }
 
 static bool has_transactions(void *node, uint32_t keyspace)
 {
-    const struct kv_keyspace *k = keyspaces_find(node, keyspace);
+    const struct kv_keyspace *k = keyspaces_current(node, keyspace);
     return k == NULL || k->mode != KV_MODE_AP;
 }
 
@@ -123,12 +125,12 @@ static uint32_t database(void *node, uint32_t number)
 {
     const struct worker *w = node;
     const struct kv_keyspace *k = keyspaces_of_database(w, number);
-    return k != NULL && (keyspaces_trust_numbers(w) || kv_is_plain_database(k)) ? k->id : 0;
+    return k != NULL && (keyspaces_trust_numbers(w) || kv_is_plain_database(k)) ? kv_keyspace_first_id(k) : 0;
 }
 
 static uint32_t database_of(void *node, uint32_t keyspace)
 {
-    return keyspaces_database(node, keyspace);
+    return keyspaces_database(node, keyspaces_current_id(node, keyspace));
 }
 
 void host_services_init(struct host *h)

@@ -54,11 +54,10 @@ static void keyspaces_json(const struct worker *w, struct access_caller *caller,
     const struct kv_keyspace *keyspaces = keyspaces_all(w, &count, &directory);
     kv_json_array(j, "keyspaces");
     for (uint32_t i = 0; i < count; i++) {
-        if (!access_allows(w, caller, keyspaces[i].id, RIGHT_READ)) continue;
+        if (keyspace_is_hidden(&keyspaces[i]) || !access_allows(w, caller, keyspaces[i].id, RIGHT_READ)) continue;
         kv_json_object(j, NULL);
         http_keyspace_members(&keyspaces[i], j);
         kv_json_bool(j, "feed", keyspaces[i].feed_ms != 0);
-        if (keyspace_is_hidden(&keyspaces[i])) kv_json_u64(j, "restore", hidden_name_restore(keyspaces[i].name));
         kv_json_object_end(j);
     }
     kv_json_array_end(j);
@@ -83,8 +82,6 @@ static const char *obstacle_of(const struct worker *w, const struct partition *p
     static_assert(sizeof names / sizeof *names == OBSTACLE_COUNT, "one for each");
     const struct descriptor *d = map_descriptor(p);
     struct quota_status quota;
-    /* A restore holds its hidden keyspaces on purpose, and they have no clients. */
-    if (keyspaces_is_hidden(w, d->keyspace) && map_obstacle(p) != OBSTACLE_QUARANTINED) return nullptr;
     if (map_obstacle(p) != OBSTACLE_NONE) return names[map_obstacle(p)];
     if (!has_room(w, d)) return "disk_full";
     return quota_status(w, d->keyspace, &quota) && quota.is_spent ? "over_budget" : NULL;
@@ -98,6 +95,7 @@ static void partitions_json(struct worker *w, struct access_caller *caller, stru
     kv_json_array(j, "partitions");
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++) {
         const struct descriptor *d = map_descriptor(p);
+        if (keyspaces_is_hidden(w, d->keyspace)) continue;
         if (d->id != KV_PARTITION_SYSTEM && !access_allows(w, caller, d->keyspace, RIGHT_READ)) continue;
         kv_json_object(j, NULL);
         kv_json_u64(j, "id", d->id);

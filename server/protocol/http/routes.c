@@ -1,5 +1,6 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/nodes.h"
+#include "server/commands/catalog/restore_record.h"
 #include "server/protocol/http/exchange.h"
 #include "server/request/catalog_check.h"
 
@@ -133,7 +134,7 @@ static void run_in_keyspace(struct http_exchange *x)
 {
     struct worker *w = x->connection->w;
     struct kv_slice name = http_has(x, HTTP_KEYSPACE) ? http_field(x, HTTP_KEYSPACE) : kv_str("default");
-    const struct kv_keyspace *k = keyspaces_named(w, name);
+    const struct kv_keyspace *k = hidden_name_restore(name) == 0 ? keyspaces_named(w, name) : nullptr;
     if (k != NULL) {
         x->options.keyspace = k->id;
         x->is_in_keyspace = true;

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "server/cluster/keyspaces.h"
 #include "server/protocol/gateway/host.h"
 #include "server/protocol/http/exchange.h"
 
@@ -237,6 +238,7 @@ static struct http_exchange *watch_find(const struct http_exchange *x, const jso
 void http_watch(struct http_exchange *x)
 {
     struct http_connection *c = x->connection;
+    x->options.keyspace = keyspaces_first_id(x->connection->w, x->options.keyspace); /* It may outlast a restore. */
     if (!http_admit_read(x, x->options.keyspace, "WATCH")) return;
     if (x->is_head || (x->message_id != NULL && watch_find(x, x->message_id) != NULL)) {
         http_refuse(x, 400, KV_BAD_ARGUMENT, x->is_head ? "a watch needs GET" : "a watch with this id is open");

@@ -117,9 +117,8 @@ bool resp_blocking_is_allowed(struct gate *g)
     const struct kv_request *q = &resp_conn(g)->blocked->request;
     struct worker *w = resp_worker(g);
     if (w == nullptr) return true;
-    /* If the keyspace is unknown here or a restore has replaced it, the next attempt says what has become of it. */
-    const struct kv_keyspace *k = keyspaces_find(w, q->keyspace);
-    bool is_known = k != nullptr && k->based_on == 0;
+    /* If the keyspace is unknown here, the next attempt says what has become of it. */
+    bool is_known = keyspaces_current(w, q->keyspace) != nullptr;
     return (!is_known || access_allows(w, &g->caller, q->keyspace, kv_op_writes(q->op) ? RIGHT_WRITE : RIGHT_READ)) &&
            access_permits(w, &g->caller, nullptr, q, nullptr);
 }

@@ -246,14 +246,12 @@ static enum use use_of_operation(const struct resp_conn *c, enum kv_op op)
     return exec_empty_runs(op) && !c->in_multi && !resp_is_tracking(c) ? USE_PEEK : USE_READ;
 }
 
-/* A restore gives the name of an AP keyspace to another id, and the replaced one points to that. */
+/* Below feature level 7, a restore of an AP keyspace changes even the first id of its name. */
 static uint32_t replacement_of(const struct gate *g, uint32_t id)
 {
     if (id == KV_KEYSPACE_DEFAULT || id == 0 || g->services->ap_keyspace == nullptr) return id;
-    for (const struct kv_keyspace *k;
-         (k = g->services->ap_keyspace(g->services->node, id)) != nullptr && k->based_on != 0;)
-        id = k->based_on;
-    return id;
+    const struct kv_keyspace *k = g->services->ap_keyspace(g->services->node, id);
+    return k != nullptr ? kv_keyspace_first_id(k) : id;
 }
 
 static uint32_t keyspace_now(struct gate *g, struct resp_selection s)

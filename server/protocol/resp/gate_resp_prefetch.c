@@ -76,7 +76,7 @@ size_t resp_prefetch(struct gate *g, struct kv_slice in)
     struct kv_slice rest = kv_slice(in.data, in.size < WINDOW_BYTES ? in.size : WINDOW_BYTES);
     uint32_t count = w == NULL || !c->is_authenticated || c->in_multi ? 0 : resp_read_keys_take(&rest, keys);
     if (count < 2) return WINDOW_BYTES;
-    const struct kv_keyspace *k = c->keyspace == KV_KEYSPACE_DEFAULT ? NULL : keyspaces_find(w, c->keyspace);
+    const struct kv_keyspace *k = keyspaces_current(w, c->keyspace);
     struct kv_key encoded[RESP_PREFETCH_READS_MAX];
     uint32_t kept = 0;
     for (uint32_t i = 0; i < count; i++) {

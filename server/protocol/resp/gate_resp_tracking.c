@@ -205,7 +205,7 @@ static bool must_flush(const struct resp_tracking *t, const struct pubsub_change
     uint32_t keyspace = change->message.keyspace;
     if (!t->options.is_broadcast && t->base.counts[PUBSUB_KEY] == 0) return false;
     if (change->is_recheck)
-        return t->has_keyspaces || keyspaces_is_gone(t->base.w, t->keyspace) || !may_read(t, t->keyspace) ||
+        return t->has_keyspaces || keyspaces_current(t->base.w, t->keyspace) == nullptr || !may_read(t, t->keyspace) ||
                resp_rules(t->listener->gate) != nullptr;
     if (keyspace == 0 || keyspace == t->keyspace) return true;
     return t->has_keyspaces || (t->options.is_broadcast && may_read(t, keyspace));

@@ -1,6 +1,7 @@
 #include "server/protocol/sentinel/master.h"
 
 #include "server/backup/archive/archive.h"
+#include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/net/peer_codec.h"
 #include "server/cluster/nodes.h"
@@ -32,7 +33,7 @@ static uint32_t partitions_led(const struct worker *w, uint32_t node)
     const struct partition *p;
     uint32_t count = 0;
     for (uint32_t i = 0; (p = map_at(w, i)) != NULL; i++)
-        count += p->keyspace == KV_KEYSPACE_DEFAULT && map_leader(p) == node;
+        count += p->keyspace == keyspaces_default(w)->id && map_leader(p) == node;
     return count;
 }
 

@@ -191,10 +191,10 @@ static inline bool group_holds_back(const struct group *g, enum kv_op op)
 {
     return group_is_frozen_for(g, op) && (group_leads(g) || kv_op_info(op)->kind == KV_OP_KIND_R);
 }
-/* A restore is loading it (core/archive_hold.h). */
+/* A restore is loading it, or has retired it (core/archive_hold.h). */
 static inline bool group_hides_rows(const struct group *g)
 {
-    return g->descriptor.hold % HOLD_STATES == HOLD_LOADING;
+    return g->descriptor.hold % HOLD_STATES == HOLD_LOADING || hold_is_retired(g->descriptor.hold);
 }
 /* A standby hides its rows for a few milliseconds with each moment, so a read waits before it is refused. */
 static inline bool group_may_soon_show_rows(const struct group *g)

@@ -6,6 +6,7 @@
 #include "server/cluster/net/peer.h"
 #include "server/cluster/net/peer_clock.h"
 #include "server/cluster/owners.h"
+#include "server/commands/catalog/restore_record.h"
 #include "server/commands/full_disk.h"
 #include "server/commands/txn/txn_vote.h"
 #include "server/core/archive_clock.h"
@@ -127,12 +128,12 @@ static void unstage(struct group *g)
     g->staged = NULL;
 }
 
-/* A partition that knows of the archive's end needs no clock in its entries. Nor does one of a hidden keyspace, which
- * is never archived. */
+/* A partition that knows of the archive's end needs no clock in its entries. Nor does one that no archiver follows. */
 static uint64_t archive_stamp(struct group *g)
 {
     uint64_t *clock = &g->w->archive_clock;
-    if (g->descriptor.archive_clock == 0 && keyspaces_is_hidden(g->w, g->descriptor.keyspace)) return 0;
+    if (g->descriptor.archive_clock == 0 && keyspace_is_left_out(keyspaces_find(g->w, g->descriptor.keyspace)))
+        return 0;
     archive_clock_raise(clock, g->descriptor.archive_clock);
     if (!archive_is_on(*clock)) return *clock > g->descriptor.archive_clock ? *clock : 0;
     uint64_t now = archive_clock_make(archive_generation(*clock), known_time_ms(g->w));

@@ -26,7 +26,7 @@ static const char *explain(const struct worker *w, const struct access_caller *c
 {
     char *why = w->access->why;
     const char *user = caller->name, *right = access_right_text(need->right);
-    const struct kv_keyspace *k = keyspaces_find(w, need->keyspace);
+    const struct kv_keyspace *k = keyspaces_current(w, need->keyspace);
     struct kv_slice name = need->scope == NEED_NAMED ? need->name : k != NULL ? k->name : kv_str("");
     if (!access_is_current(w, caller))
         return caller->kind == CALLER_SAGA ? "the user who started it was removed"
@@ -87,8 +87,7 @@ static struct kv_slice op_name(enum kv_op op)
 
 static struct kv_reply deny(struct worker *w, struct audit_actor actor, const struct need *need, struct kv_slice action)
 {
-    const struct kv_keyspace *k = need->scope == NEED_DATA ? keyspaces_find(w, need->keyspace) : NULL;
-    if (k != NULL && k->based_on != 0) return refusal_of(w, KV_NO_KEYSPACE, "a restore has replaced it");
+    const struct kv_keyspace *k = need->scope == NEED_DATA ? keyspaces_current(w, need->keyspace) : NULL;
     if (need->scope == NEED_DATA && k == NULL)
         return keyspaces_is_gone(w, need->keyspace)
                    ? refusal_of(w, KV_NO_KEYSPACE, "it was dropped")
@@ -100,7 +99,8 @@ static struct kv_reply deny(struct worker *w, struct audit_actor actor, const st
     audit_denial(w, actor, action, explain(w, actor.caller, need, false));
     /* The client may have given an id or a number, and learns no name that it may not list. */
     bool is_by_id = need->scope == NEED_DATA || need->scope == NEED_KEYSPACE;
-    bool hides_name = is_by_id && need->keyspace != ACCESS_CLUSTER && need->keyspace != KV_KEYSPACE_DEFAULT &&
+    bool hides_name = is_by_id && need->keyspace != ACCESS_CLUSTER &&
+                      keyspaces_first_id(w, need->keyspace) != KV_KEYSPACE_DEFAULT &&
                       !access_allows(w, actor.caller, need->keyspace, RIGHT_READ);
     return refusal_of(w, KV_DENIED, explain(w, actor.caller, need, hides_name));
 }

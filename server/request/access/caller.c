@@ -282,7 +282,7 @@ void caller_look_up(const struct worker *w, struct access_caller *caller, uint32
 {
     if (caller->serial == w->access->serial && caller->keyspace == keyspace) return;
     char name[KV_NAME_BYTES_MAX + 1] = ACCESS_ALL;
-    const struct kv_keyspace *k = keyspaces_find(w, keyspace);
+    const struct kv_keyspace *k = keyspaces_current(w, keyspace);
     if (k != NULL) (void)snprintf(name, sizeof name, "%.*s", (int)k->name.size, (const char *)k->name.data);
     caller->right = caller_right_named(w, caller, name);
     limits_look_up(w->access, caller, name);

@@ -78,7 +78,7 @@ uint64_t access_ticket(const struct worker *w, struct access_caller *caller)
 uint32_t access_database(const struct worker *w, const char *user, uint32_t keyspace)
 {
     const struct access_table *t = &w->access->table;
-    const struct kv_keyspace *k = keyspaces_find(w, keyspace == KV_KEYSPACE_SYSTEM ? KV_KEYSPACE_DEFAULT : keyspace);
+    const struct kv_keyspace *k = keyspaces_current(w, keyspace == KV_KEYSPACE_SYSTEM ? KV_KEYSPACE_DEFAULT : keyspace);
     uint32_t number = k == nullptr ? KV_DATABASE_NONE : keyspaces_database(w, k->id);
     if (k == nullptr || number != KV_DATABASE_NONE) return number;
     return access_table_has_own_zero(t, user) && kv_slice_eq(k->name, kv_str(access_table_start(t, user))) ? 0 : number;

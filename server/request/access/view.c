@@ -41,7 +41,7 @@ static bool lists(const struct view *v, const struct kv_keyspace *k)
 {
     char name[KV_NAME_BYTES_MAX + 1];
     (void)snprintf(name, sizeof name, "%.*s", (int)k->name.size, (const char *)k->name.data);
-    return k->id == KV_KEYSPACE_DEFAULT || caller_right_listed(v->w, v->caller, name) >= RIGHT_READ;
+    return kv_keyspace_is_default(k) || caller_right_listed(v->w, v->caller, name) >= RIGHT_READ;
 }
 
 static enum kv_err bulk_read(struct kv_slice *in, struct kv_slice *out)

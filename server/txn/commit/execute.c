@@ -329,7 +329,7 @@ static enum kv_err run_at_leader(struct coordinator *c, struct txn_view *view)
     assert(c->execution_count == 0 && c->space.plan.key_count == 0);
     c->leader_life = g->life;
     c->is_contested = last != g->applied;
-    c->version = (struct kv_version){g->descriptor.range_epoch, last + 1};
+    c->version = (struct kv_version){descriptor_version_epoch(&g->descriptor), last + 1};
     c->clock_ms = view->clock_ms = group_time_ms(g);
     c->value_bytes_max = g->descriptor.value_bytes_max;
     turns_begin_batch(prepare_turns(c));

@@ -34,7 +34,8 @@ struct group *txn_local_replica(struct worker *w, struct kv_slice key)
 
 static bool is_applied(struct group *g, const struct txn_recent_write *write)
 {
-    if (kv_version_cmp(write->grant, (struct kv_version){g->descriptor.range_epoch, g->applied}) > 0) return false;
+    struct kv_version applied = {descriptor_version_epoch(&g->descriptor), g->applied};
+    if (kv_version_cmp(write->grant, applied) > 0) return false;
     const struct lock *lock = g->is_unlocked ? NULL : locks_find(g, write->key);
     return lock == NULL || !txn_id_same_attempt(&lock->id, &write->id);
 }

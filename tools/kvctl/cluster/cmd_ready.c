@@ -68,12 +68,16 @@ static void probe_done(struct kv_call *call)
     p->check->open--;
 }
 
+static uint32_t default_id(const struct kv_map_info *map)
+{
+    return map->keyspace_count > 0 ? map->keyspaces[0].id : KV_KEYSPACE_DEFAULT;
+}
+
 static void run_probes(struct check *c, const struct kv_map_info *map)
 {
     for (uint32_t i = 0; i < map->partition_count; i++) {
         const struct kv_partition_info *partition = &map->partitions[i];
-        if (partition->keyspace != KV_KEYSPACE_DEFAULT || partition->from.size > sizeof c->probes->start.bytes)
-            continue;
+        if (partition->keyspace != default_id(map) || partition->from.size > sizeof c->probes->start.bytes) continue;
         struct probe *p = &c->probes[c->open++];
         *p = (struct probe){.start.size = (uint16_t)partition->from.size, .partition = partition->id, .check = c};
         memcpy(p->start.bytes, partition->from.data, partition->from.size);
@@ -112,12 +116,12 @@ static void check_map(struct check *c, const struct kv_map_info *map)
     for (uint32_t i = 0; i < map->partition_count; i++) {
         const struct kv_partition_info *p = &map->partitions[i];
         if (p->leader == 0) fail(c, "partition %" PRIu32 " has no leader", p->id);
-        if (p->keyspace == KV_KEYSPACE_DEFAULT) sorted[c->count++] = p;
+        if (p->keyspace == default_id(map)) sorted[c->count++] = p;
     }
     qsort(sorted, c->count, sizeof *sorted, partition_order);
     struct kv_key edge, end;
-    kv_key_slot_start(KV_KEYSPACE_DEFAULT, 0, &edge);
-    kv_key_slot_start(KV_KEYSPACE_DEFAULT, KV_SLOTS, &end);
+    kv_key_slot_start(default_id(map), 0, &edge);
+    kv_key_slot_start(default_id(map), KV_SLOTS, &end);
     struct kv_slice next = kv_key_slice(&edge);
     for (uint32_t i = 0; i < c->count; next = sorted[i++]->to)
         if (!kv_slice_eq(sorted[i]->from, next)) fail(c, "knows only a part of the keyspace");

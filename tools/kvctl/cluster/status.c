@@ -1,6 +1,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "server/commands/catalog/restore_record.h"
 #include "server/protocol/admin/survey.h"
 #include "tools/kvctl/keyspace/quarantine.h"
 #include "tools/kvctl/keyspace/repair.h"
@@ -95,6 +96,8 @@ static uint32_t groups_collect(const struct kv_map_info *map, const struct node 
         nodes_keyspace(map, p->keyspace, g->keyspace);
         g->replicas.voters = p->node_count;
     }
+    for (uint32_t i = group_count; i-- > 0;)
+        if (hidden_name_restore(kv_str(groups[i].keyspace)) != 0) groups[i] = groups[--group_count];
     qsort(groups, group_count, sizeof *groups, group_order);
     return group_count;
 }
@@ -105,7 +108,7 @@ static const struct kv_keyspace *incomplete_keyspace(struct kvctl *k, const stru
 {
     const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
     for (uint32_t i = 0; i < map->keyspace_count; i++) {
-        bool is_incomplete = nodes_map_has_gap(map, &map->keyspaces[i]);
+        bool is_incomplete = !keyspace_is_hidden(&map->keyspaces[i]) && nodes_map_has_gap(map, &map->keyspaces[i]);
         for (const struct group *g = groups; is_incomplete && g < groups + count; g++)
             is_incomplete = g->is_mapped || !kv_slice_eq(kv_str(g->keyspace), map->keyspaces[i].name);
         if (is_incomplete) return &map->keyspaces[i];

@@ -42,7 +42,7 @@ static void inherited_numbers(const struct catalog *c, struct kept_list *list)
 static void flushall(const struct catalog *c, struct kept_list *list)
 {
     for (const struct kv_keyspace *s = c->keyspaces; s < c->keyspaces + c->count; s++)
-        if (s->id == KV_KEYSPACE_DEFAULT && !s->allows_flushall)
+        if (kv_keyspace_is_default(s) && !s->allows_flushall)
             kept_add(list, "FLUSHALL is refused while another database has keys",
                      "kvctl keyspace alter default --flushall allow");
 }
@@ -52,7 +52,7 @@ static void weak_replication(const struct catalog *c, struct kept_list *list)
     for (const struct kv_keyspace *s = c->keyspaces; s < c->keyspaces + c->count; s++) {
         if (s->database != 0) continue; /* it was created at feature level 5, so these were chosen */
         if (s->mode == KV_MODE_AP && !s->strict) add_keyspace(list, s, "has sloppy quorums", "--strict");
-        if (s->id != KV_KEYSPACE_DEFAULT && s->replicas < KV_REPLICAS_DEFAULT && s->target.replicas == 0)
+        if (!kv_keyspace_is_default(s) && s->replicas < KV_REPLICAS_DEFAULT && s->target.replicas == 0)
             add_keyspace(list, s, "does not grow to three replicas", "--replicas 3");
     }
 }

@@ -111,10 +111,6 @@ static int keyspace_id(struct kvctl *k, char out[16])
 {
     out[0] = '\0';
     if (k->keyspace[0] == '\0') return EXIT_OK;
-    if (strcmp(k->keyspace, "default") == 0) {
-        snprintf(out, 16, "%d", KV_KEYSPACE_DEFAULT);
-        return EXIT_OK;
-    }
     const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
     for (uint32_t i = 0; i < map->keyspace_count; i++)
         if (kv_slice_eq(map->keyspaces[i].name, kv_str(k->keyspace))) snprintf(out, 16, "%u", map->keyspaces[i].id);

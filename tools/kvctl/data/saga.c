@@ -186,7 +186,7 @@ static int find_keyspaces(struct txn_file *f, struct saga_file *file)
         }
         if (err != KV_OK) return kvctl_fail(k, &r);
         if (kv_keyspace_decode(r.value, &f->memory, &keyspace) != KV_OK) return unreadable(k);
-        file->saga.steps[i].keyspace = keyspace.id;
+        file->saga.steps[i].keyspace = kv_keyspace_first_id(&keyspace);
     }
     return EXIT_OK;
 }

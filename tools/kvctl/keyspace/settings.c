@@ -80,7 +80,7 @@ void settings_json(struct kv_json *json, const struct kv_keyspace *s, uint32_t d
     kv_json_bool(json, "protected", s->is_protected);
     budget_json(json, s);
     if (s->value_bytes_max != 0) kv_json_u64(json, "max_value_bytes", s->value_bytes_max);
-    if (s->id == KV_KEYSPACE_DEFAULT) kv_json_str(json, "flushall", s->allows_flushall ? "allow" : "refuse");
+    if (kv_keyspace_is_default(s)) kv_json_str(json, "flushall", s->allows_flushall ? "allow" : "refuse");
 }
 
 int settings_alter(struct kvctl *k, const struct args *a, const char *name)

@@ -134,7 +134,7 @@ int databases_limits(struct databases *d, uint32_t number, struct database_limit
     for (uint32_t i = 0; i < map->keyspace_count && !out->exists; i++) {
         const struct kv_keyspace *keyspace = &map->keyspaces[i];
         if (kv_slice_eq(keyspace->name, kv_str(name))) limits_take(keyspace, out);
-        else if (keyspace->id == KV_KEYSPACE_DEFAULT && keyspace->value_bytes_max != 0)
+        else if (kv_keyspace_is_default(keyspace) && keyspace->value_bytes_max != 0)
             out->value_bytes_max = keyspace->value_bytes_max;
     }
     out->exists = out->exists || strcmp(name, "default") == 0;

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "client/base/mutant.h"
+#include "server/commands/catalog/restore_record.h"
 #include "tools/recovery/archive/fetch.h"
 #include "tools/recovery/standby/handover.h"
 #include "tools/recovery/standby/pairing.h"
@@ -176,7 +177,7 @@ static enum kv_err report_write(struct archiver *a)
                                     .ap_lost_ms = a->options.ap_lost_ms};
     gap_find(a, &health);
     for (const struct archive_keyspace *k = a->cursors.keyspaces; k < a->cursors.keyspaces + a->cursors.count; k++)
-        if (archive_keyspace_is_omitted(k) && health.lags.count <= KV_KEYSPACES_MAX)
+        if (archive_keyspace_is_omitted(k) && health.lags.count < ARCHIVE_KEYSPACES_MAX)
             health.lags.at[health.lags.count++] = (struct archive_lag){.keyspace = k->id};
     bool is_restorable = newest != NULL && a->audit.damaged < newest->first;
     health.is_newest_damaged = newest != NULL && !is_restorable;
@@ -222,7 +223,7 @@ static const struct archive_base *base_current(const struct archiver *a)
 }
 
 /* Its last changes went with it. A second reading of the catalog tells a time by which it was gone. */
-static enum kv_err keyspace_dropped(struct archiver *a, uint32_t index)
+static enum kv_err keyspace_dropped(struct archiver *a, uint32_t index, bool was_replaced)
 {
     enum kv_err err = fetch_streams(a, 0, 1);
     if (err != KV_OK || a->trouble[0] != '\0') return err == KV_OK ? KV_UNAVAILABLE : err;
@@ -233,6 +234,7 @@ static enum kv_err keyspace_dropped(struct archiver *a, uint32_t index)
     archive_frame_put_record(&a->frames, ARCHIVE_FRAME_DROPPED, k->id, &(struct archive_record){.time_ms = last_ms});
     a->cursors.resume_ms = archive_keyspace_clock_ms(a->cursors.keyspaces);
     if (k->flush_ms != 0) err = event_write(a, k, k->flush_ms - 1, ARCHIVE_EVENT_FLUSH);
+    if (was_replaced) (void)hidden_name(RESTORE_OF_STANDBY, 0, k->name); /* It lost its name unseen. */
     if (last_ms != 0 && err == KV_OK) err = event_write(a, k, last_ms, ARCHIVE_EVENT_DROP);
     a->has_failed |= err != KV_OK;
     archive_keyspace_remove(&a->cursors, index);
@@ -264,17 +266,24 @@ static enum kv_err keyspace_probe(struct archiver *a, struct archive_keyspace *k
     return archive_is_transient(err) ? KV_OK : err;
 }
 
+/* A restore exchanges names. */
+static void name_take(struct archive_keyspace *k, const struct kv_keyspace *found)
+{
+    (void)snprintf(k->name, sizeof k->name, "%.*s", (int)found->name.size, (const char *)found->name.data);
+}
+
 static enum kv_err keyspace_found(struct archiver *a, const struct kv_keyspace *found, bool probes)
 {
     struct archive_keyspace *k = a->cursors.keyspaces;
     while (k < a->cursors.keyspaces + a->cursors.count && k->id != found->id) k++;
     bool is_new = k == a->cursors.keyspaces + a->cursors.count;
+    if (!is_new) name_take(k, found);
     if (!is_new && archive_keyspace_is_omitted(k)) return probes ? keyspace_probe(a, k) : KV_OK;
     if (!is_new && !archive_keyspace_is_pending(k)) return KV_OK;
     if (is_new && (k = archive_keyspace_add(&a->cursors)) == NULL) return out_of_memory(a);
     k->id = found->id;
     k->kind = found->kind;
-    (void)snprintf(k->name, sizeof k->name, "%.*s", (int)found->name.size, (const char *)found->name.data);
+    name_take(k, found);
     enum kv_err err = keyspace_open(a, k);
     if (archive_is_transient(err) && !a->has_failed) {
         memcpy(a->trouble, a->link->why, sizeof a->trouble);
@@ -295,28 +304,28 @@ static uint32_t ap_digest_add(uint32_t digest, uint32_t id)
 /* The catalog's stream has just been read, so a keyspace that this misses is created after its cursor's time. */
 static enum kv_err keyspaces_update(struct archiver *a)
 {
-    struct archive_call c = {.op = KV_OP_KSLIST};
     struct kv_arena arena = {0};
     struct kv_keyspace *list = NULL;
     uint32_t count = 0;
-    enum kv_err err = archive_call_run(a->link, &c);
-    if (err == KV_OK && kv_keyspace_list_decode(kv_buf_slice(&c.reply), &arena, &list, &count) != KV_OK)
-        err = archive_fail(a->link, KV_MALFORMED, "the list of keyspaces does not parse");
+    enum kv_err err = archive_keyspaces_read_all(a->link, &arena, &list, &count);
     for (uint32_t i = a->cursors.count; err == KV_OK && i-- > 1;) {
-        bool is_listed = false;
-        for (uint32_t n = 0; n < count; n++) is_listed |= list[n].id == a->cursors.keyspaces[i].id;
-        if (!is_listed) err = keyspace_dropped(a, i);
+        const struct archive_keyspace *k = &a->cursors.keyspaces[i];
+        bool is_listed = false, was_replaced = false;
+        for (uint32_t n = 0; n < count; n++) {
+            is_listed |= list[n].id == k->id;
+            was_replaced |= kv_slice_eq(list[n].name, kv_str(k->name)) && kv_keyspace_first_id(&list[n]) <= k->id;
+        }
+        if (!is_listed) err = keyspace_dropped(a, i, was_replaced);
     }
     if (err == KV_OK) a->ap_keyspace = 0;
     bool probes = archive_now_ms(a->link) >= a->probe_ms;
     for (uint32_t n = 0; err == KV_OK && n < count; n++) {
         if (list[n].mode == KV_MODE_CP) err = keyspace_found(a, &list[n], probes);
-        else a->ap_keyspace = ap_digest_add(a->ap_keyspace, list[n].id);
+        else if (!keyspace_is_hidden(&list[n])) a->ap_keyspace = ap_digest_add(a->ap_keyspace, list[n].id);
         if (list[n].id > a->keyspace_max) a->keyspace_max = list[n].id;
     }
     if (probes) a->probe_ms = archive_now_ms(a->link) + 2 * archiver_lag_after_ms(a);
     kv_arena_free(&arena);
-    archive_call_free(&c);
     return err;
 }
 

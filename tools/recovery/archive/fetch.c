@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/base/endian.h"
 #include "client/base/mutant.h"
 #include "server/commands/catalog/restore_record.h"
 #include "server/commands/txn/txn_step.h"
@@ -81,7 +82,7 @@ enum kv_err fetch_hold(struct archive_link *l, struct kv_slice key, enum hold_st
     return err;
 }
 
-enum kv_err fetch_is_closed(struct archive_link *l, struct kv_key *key, bool *is_closed)
+enum kv_err fetch_partition(struct archive_link *l, struct kv_key *key, struct fetched_partition *out)
 {
     struct archive_call c = {};
     struct archive_page page = {};
@@ -89,7 +90,8 @@ enum kv_err fetch_is_closed(struct archive_link *l, struct kv_key *key, bool *is
     enum kv_err err = page_read(l, &c, &page);
     if (err == KV_OK && (page.to.size > sizeof key->bytes || kv_slice_cmp(page.to, kv_key_slice(key)) <= 0))
         err = archive_fail(l, KV_MALFORMED, "a node's reply does not parse");
-    *is_closed = err == KV_OK && page.epoch == HOLD_LOADING;
+    out->is_closed = err == KV_OK && page.epoch == HOLD_LOADING;
+    out->version_epoch = page.bytes.size == sizeof(uint32_t) ? le32_get(page.bytes.data) : 0;
     if (err == KV_OK) archive_key_set(key, page.to);
     archive_call_free(&c);
     return err;
@@ -103,10 +105,10 @@ enum kv_err fetch_count_closed(struct archive_link *l, const struct kv_keyspace 
     kv_key_start(k->kind, k->id, &at);
     kv_key_end(k->kind, k->id, &end);
     for (*partitions = *closed = 0; err == KV_OK && kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) < 0;) {
-        bool is_closed;
-        err = fetch_is_closed(l, &at, &is_closed);
+        struct fetched_partition p;
+        err = fetch_partition(l, &at, &p);
         ++*partitions;
-        *closed += is_closed;
+        *closed += p.is_closed;
     }
     return err;
 }
@@ -211,7 +213,8 @@ static bool is_report(const struct archive_record *r)
 
 static void swap_note(struct archiver *a, const struct restore_record *swap, uint64_t time_ms)
 {
-    if (swap == nullptr || swap->phase != RESTORE_CLEARING || swap->is_cancelled || swap->id == a->last_swap) return;
+    if (swap == nullptr || swap->is_cancelled || swap->id == a->last_swap) return;
+    if (swap->phase != RESTORE_OPENING && swap->phase != RESTORE_CLEARING) return;
     a->last_swap = swap->id;
     for (const struct restore_part *p = swap->parts; p < swap->parts + swap->part_count; p++) {
         struct archive_event e = {.time_ms = time_ms - 1, .kind = ARCHIVE_EVENT_RESTORE};
@@ -220,7 +223,7 @@ static void swap_note(struct archiver *a, const struct restore_record *swap, uin
     }
 }
 
-/* Finds the records of the catalog that let a swap clear its keyspaces, and those that replace an AP keyspace. */
+/* Finds the records of the catalog by which a swap replaces keys, and those that replace an AP keyspace. */
 static void restores_watch(struct archiver *a, const struct archive_record *r)
 {
     struct kv_slice changes = r->changes;

@@ -18,8 +18,12 @@ enum kv_err fetch_catalog_rows(struct archive_link *l, struct kv_range names,
                                enum kv_err (*each)(void *context, struct kv_slice name, struct kv_slice value),
                                void *context);
 enum kv_err fetch_hold(struct archive_link *l, struct kv_slice key, enum hold_state *state); /* of its partition */
-/* Tells whether the partition of `key` refuses all commands, and moves `key` to the end of that partition. */
-enum kv_err fetch_is_closed(struct archive_link *l, struct kv_key *key, bool *is_closed);
+struct fetched_partition {
+    bool is_closed;         /* It refuses all commands, and waits for a restore. */
+    uint32_t version_epoch; /* 0: its node does not tell. */
+};
+/* Describes the partition of `key`, and moves `key` to the end of that partition. */
+enum kv_err fetch_partition(struct archive_link *l, struct kv_key *key, struct fetched_partition *out);
 /* Counts the partitions of a CP keyspace, and those of them that refuse all commands. */
 enum kv_err fetch_count_closed(struct archive_link *l, const struct kv_keyspace *k, uint32_t *partitions,
                                uint32_t *closed);

@@ -1,4 +1,5 @@
 #include "tools/recovery/archive/link.h"
+#include "server/commands/entry_rules.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -138,14 +139,34 @@ enum kv_err archive_map_refresh(struct archive_link *l)
     return err;
 }
 
-enum kv_err archive_keyspaces_read(struct archive_link *l, struct kv_arena *arena, struct kv_keyspace **list,
-                                   uint32_t *count)
+bool archive_swaps_names(const struct archive_link *l)
 {
-    struct archive_call c = {.op = KV_OP_KSLIST};
+    const struct kv_map_info *map = kv_client_map(l->client);
+    return map != nullptr && map->feature_level >= ENTRY_SWAPPED_NAMES;
+}
+
+static enum kv_err keyspaces_list(struct archive_link *l, bool has_hidden, struct kv_arena *arena,
+                                  struct kv_keyspace **list, uint32_t *count)
+{
+    struct archive_call c = {.op = KV_OP_KSLIST, .args = {kv_str("HIDDEN")}, .arg_count = has_hidden};
     enum kv_err err = archive_call_run(l, &c);
     if (err == KV_OK &&
         kv_keyspace_list_decode(kv_arena_copy(arena, kv_buf_slice(&c.reply)), arena, list, count) != KV_OK)
         err = archive_fail(l, KV_MALFORMED, "the list of keyspaces does not parse");
     archive_call_free(&c);
     return err;
+}
+
+enum kv_err archive_keyspaces_read(struct archive_link *l, struct kv_arena *arena, struct kv_keyspace **list,
+                                   uint32_t *count)
+{
+    return keyspaces_list(l, false, arena, list, count);
+}
+
+/* The map may be from before the upgrade was finalized. Only a node of 0.5.0 refuses the argument. */
+enum kv_err archive_keyspaces_read_all(struct archive_link *l, struct kv_arena *arena, struct kv_keyspace **list,
+                                       uint32_t *count)
+{
+    enum kv_err err = keyspaces_list(l, true, arena, list, count);
+    return err == KV_BAD_ARGUMENT && !archive_swaps_names(l) ? keyspaces_list(l, false, arena, list, count) : err;
 }

@@ -60,7 +60,7 @@ enum kv_err archive_remove(struct archive_link *l, const char *name);
 
 struct archive_call {
     enum kv_op op;
-    struct kv_slice args[4];
+    struct kv_slice args[5];
     uint32_t arg_count, timeout_ms;
     struct kv_buf own; /* for the caller's arguments */
     /* out */
@@ -78,6 +78,11 @@ void archive_call_free(struct archive_call *call);
 enum kv_err archive_map_refresh(struct archive_link *l); /* and the cluster's time */
 enum kv_err archive_keyspaces_read(struct archive_link *l, struct kv_arena *arena, struct kv_keyspace **list,
                                    uint32_t *count); /* The arena holds them. */
+/* Also lists the hidden keyspaces that an archive follows. */
+enum kv_err archive_keyspaces_read_all(struct archive_link *l, struct kv_arena *arena, struct kv_keyspace **list,
+                                       uint32_t *count);
+/* Whether a restore can give the name of a CP keyspace to other storage, by the client's map. That needs level 7. */
+bool archive_swaps_names(const struct archive_link *l);
 enum kv_err archive_pause(struct archive_link *l, uint32_t ms);
 uint64_t archive_now_ms(struct archive_link *l); /* monotonic */
 

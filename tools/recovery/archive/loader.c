@@ -166,7 +166,7 @@ struct round {
     struct archive_call calls[WINDOW];
     struct loader_range *ranges[WINDOW];
     uint32_t count;
-    char digits[2][21];
+    char digits[3][21];
     struct kv_slice holds[2]; /* by `is_hidden` */
     enum kv_err waits;        /* why some range is not done */
     bool has_rest, is_outdated;
@@ -222,7 +222,8 @@ static enum kv_err pass_run(struct loader *l, struct round *r)
             c->args[1] = kv_key_slice(&at->to);
             c->args[2] = r->holds[t->is_hidden];
             c->args[3] = kv_buf_slice(&at->changes);
-            c->arg_count = 4;
+            c->args[4] = kv_slice(r->digits[2], kv_format_i64(l->version_epoch, r->digits[2]));
+            c->arg_count = l->version_epoch != 0 ? 5 : 4;
             if (at->changes.failed) err = out_of_memory(l);
             else if (r->count == WINDOW) err = window_run(l, r);
         }

@@ -24,6 +24,7 @@ struct loader {
     struct archive_link *link;
     uint32_t patience_ms; /* for a partition that does not answer */
     uint32_t absence_ms;  /* If this is set, a target that does not answer for so long is skipped instead of failing. */
+    uint32_t version_epoch; /* If this is set, the partitions' versions get at least this epoch. That needs level 7. */
     /* If `diverted` is set, changes are appended to it with this cluster's keys, and are not sent. */
     struct kv_buf *diverted;
     enum kv_err (*relieve_diverted)(struct loader *l); /* It stands in for loader_relieve(), and may be NULL. */

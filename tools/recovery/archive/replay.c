@@ -5,6 +5,7 @@
 #include "client/base/text.h"
 #include "server/backup/archive/report.h"
 #include "server/commands/catalog/exec_directory.h"
+#include "server/commands/catalog/restore_record.h"
 #include "server/commands/collection/element_key.h"
 #include "server/commands/txn/txn_outcome.h"
 #include "tools/recovery/archive/cursors.h"
@@ -334,18 +335,35 @@ static enum kv_err keyspace_decode(struct replay *r, struct kv_slice name, struc
     return kv_keyspace_copy(&k, arena, out) ? KV_OK : out_of_memory(r);
 }
 
-enum kv_err replay_keyspaces(struct replay *r, struct kv_arena *arena, struct kv_keyspace **list, uint32_t *count)
+static enum kv_err keyspaces_decode(struct replay *r, struct kv_slice hidden, struct kv_arena *arena,
+                                    struct kv_keyspace **list, uint32_t *count)
 {
     struct kv_slice names = {0}, name;
     (void)replay_catalog_get(r, kv_str(EXEC_ROW_NAMES), &names);
     *count = 1;
-    for (struct kv_slice rest = names; exec_names_next(&rest, &name);) ++*count;
+    for (struct kv_slice rest = names, more = hidden; exec_names_next(&rest, &name) || exec_names_next(&more, &name);)
+        ++*count;
     *list = kv_arena_alloc(arena, *count * sizeof **list);
     if (*list == NULL) return out_of_memory(r);
     enum kv_err err = keyspace_decode(r, exec_keyspace_default.name, arena, *list);
-    for (*count = 1; err == KV_OK && exec_names_next(&names, &name);)
-        if (!kv_slice_eq(name, exec_keyspace_default.name)) err = keyspace_decode(r, name, arena, *list + (*count)++);
+    for (*count = 1; err == KV_OK && (exec_names_next(&names, &name) || exec_names_next(&hidden, &name));) {
+        if (kv_slice_eq(name, exec_keyspace_default.name)) continue;
+        err = keyspace_decode(r, name, arena, *list + *count);
+        *count += err == KV_OK && !keyspace_is_left_out(*list + *count);
+    }
     return err;
+}
+
+enum kv_err replay_keyspaces(struct replay *r, struct kv_arena *arena, struct kv_keyspace **list, uint32_t *count)
+{
+    return keyspaces_decode(r, kv_str(""), arena, list, count);
+}
+
+enum kv_err replay_keyspaces_all(struct replay *r, struct kv_arena *arena, struct kv_keyspace **list, uint32_t *count)
+{
+    struct kv_slice hidden = {};
+    (void)replay_catalog_get(r, kv_str(EXEC_ROW_HIDDEN), &hidden);
+    return keyspaces_decode(r, hidden, arena, list, count);
 }
 
 bool replay_lacks(const struct replay *r, uint32_t keyspace, uint64_t *last_ms)

@@ -68,6 +68,8 @@ uint64_t replay_moment_of(const struct replay *r, uint32_t keyspace);
 bool replay_catalog_get(const struct replay *r, struct kv_slice key, struct kv_slice *value);
 /* The keyspaces at the moment, `default` first, in the arena. */
 enum kv_err replay_keyspaces(struct replay *r, struct kv_arena *arena, struct kv_keyspace **list, uint32_t *count);
+/* Also lists the hidden keyspaces that the archive follows. */
+enum kv_err replay_keyspaces_all(struct replay *r, struct kv_arena *arena, struct kv_keyspace **list, uint32_t *count);
 /* True if the keyspace was dropped with only its changes up to *last_ms archived, which is before the moment.
  * *last_ms is 0 if the archiver never saw it. */
 bool replay_lacks(const struct replay *r, uint32_t keyspace, uint64_t *last_ms);
@@ -76,13 +78,10 @@ bool replay_omits(const struct replay *r, uint32_t keyspace);
 /* True if a restore held some partition of the keyspace at the moment, so that the partition took no writes. */
 bool replay_has_hold(const struct replay *r, uint32_t keyspace);
 
-/* The next four are in replay_restores.c. */
+/* The next two are in replay_restores.c. */
 /* True if a restore had left the keyspace's rows incomplete at the moment, or if the keyspace is omitted. A load leaves
  * it hidden. */
 bool replay_is_held(const struct replay *r, uint32_t keyspace);
-/* Returns the id of the restore that was swapping all keys of the keyspace at the moment, or 0. */
-uint32_t replay_swap_of(const struct replay *r, uint32_t keyspace);
-bool replay_knows_restore(const struct replay *r, uint32_t id); /* That restore had begun by the moment. */
 /* True if the AP keyspace `k` is the one that had its name and the id `earlier`, or has replaced that one through
  * restores, each of which gives the name a new id. */
 bool replay_continues(const struct replay *r, uint32_t earlier, const struct kv_keyspace *k);

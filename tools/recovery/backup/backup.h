@@ -132,6 +132,7 @@ struct restore {
     bool refills;        /* --lost */
     bool has_only_users; /* --only-users */
     const struct args *args;
+    uint32_t id; /* of its record, once the keys are restored */
     struct restore_watch *watch;
     bool adds_users; /* --users, or the plan has found that the cluster never had any */
     struct kv_arena arena;
@@ -167,7 +168,6 @@ int restore_state(struct restore *r, enum restore_state_part part);
 int restore_access_edit(struct kvctl *k, const char *const *words,
                         uint32_t count); /* access_edit(), printing nothing */
 int restore_users(struct restore *r);
-int restore_only_users(struct restore *r);     /* checks them, and restores nothing else */
 void restore_grants_advise(struct restore *r); /* names the rights that keyspaces lack which it has created anew */
 
 /* A thread renews the lease of restore `id`, and may handle SIGINT and SIGTERM. NULL: it cannot be started. */

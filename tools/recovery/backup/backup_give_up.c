@@ -1,6 +1,8 @@
 #include "client/base/text.h"
 #include "tools/kvctl/keyspace/zones.h"
+#include "tools/recovery/archive/fetch.h"
 #include "tools/recovery/commands/archive.h"
+#include "tools/recovery/restore/fill.h"
 #include "tools/recovery/restore/in_doubt.h"
 #include "tools/recovery/standby/standby.h"
 
@@ -49,29 +51,21 @@ static enum kv_err successor_make(struct session *s, uint32_t id, struct found *
     return err;
 }
 
-/* Restores the range from a source without keys, if it waits for a restore. */
+/* Opens the range without keys, if it waits for a restore. */
 static enum kv_err open_empty(struct session *s, const struct kv_keyspace *k, const struct found *d)
 {
     enum { ID_BYTES = sizeof(uint32_t) };
-    struct staging staging = {.link = &s->link};
-    struct kv_key end;
+    struct fetched_partition p;
+    struct kv_key end, at = d->from;
     kv_key_end(k->kind, k->id, &end);
-    struct staging_order o = {.target = k,
-                              .keeping = RESTORE_REFILLS,
-                              .from = kv_slice(d->from.bytes + ID_BYTES, d->from.size - ID_BYTES),
-                              .budget = kv_keyspace_budget(k),
-                              .eviction = k->eviction};
+    struct fill_order o = {
+        .target = k, .from = kv_slice(d->from.bytes + ID_BYTES, d->from.size - ID_BYTES), .scope = FILL_CLOSED};
     if (!kv_slice_eq(kv_key_slice(&d->to), kv_key_slice(&end)))
         o.to = kv_slice(d->to.bytes + ID_BYTES, d->to.size - ID_BYTES);
-    enum kv_err err = staging_begin(&staging, &(struct restore_part){.name = k->name}, 1, 0);
-    if (err == KV_OK) err = staging_await_turn(&staging);
-    if (err == KV_OK) err = staging_add(&staging, &o);
-    if (err == KV_OK && staging.parts.size == 0)
-        err = archive_fail(&s->link, KV_CONDITION, "partition %u serves, so nothing is given up", d->id);
-    if (err == KV_OK) err = staging_commit(&staging);
-    if (err == KV_OK) err = staging_await(&staging);
-    staging_close(&staging);
-    return err;
+    enum kv_err err = fetch_partition(&s->link, &at, &p);
+    if (err == KV_OK && !p.is_closed)
+        return archive_fail(&s->link, KV_CONDITION, "partition %u serves, so nothing is given up", d->id);
+    return err == KV_OK ? fill_run(&s->link, &o) : err;
 }
 
 static void session_begin(struct session *s, struct kvctl *k)

@@ -1,11 +1,11 @@
 #include <stdarg.h>
-#include <stdckdint.h>
 #include <stdlib.h>
 
 #include "client/wire/resp.h"
 #include "client/wire/zone.h"
 #include "server/backup/restore_plan.h"
 #include "server/commands/collection/element_key.h"
+#include "server/commands/entry_rules.h"
 #include "server/core/archive_hold.h"
 #include "storage/format/string_form.h"
 #include "tools/kvctl/keyspace/zones.h"
@@ -64,7 +64,7 @@ static int default_fits(struct kvctl *k, size_t size, bool *fits)
     struct kv_result result;
     if (kv_map_read(k->kv, true, &map, &result) != KV_OK) return kvctl_fail(k, &result);
     for (const struct kv_keyspace *s = map->keyspaces; s < map->keyspaces + map->keyspace_count; s++)
-        if (s->id == KV_KEYSPACE_DEFAULT && s->value_bytes_max != 0) *fits = size <= s->value_bytes_max;
+        if (kv_keyspace_is_default(s) && s->value_bytes_max != 0) *fits = size <= s->value_bytes_max;
     return EXIT_OK;
 }
 
@@ -145,6 +145,11 @@ static int present_check(struct restore *r, struct restore_item *item)
     if (code != EXIT_OK || item->is_empty) return code;
     if (closed > 0 && (!replaces || item->discards))
         return refuse(r, item, "has partitions that wait for a restore; next: --lost restores them alone, --force all");
+    const struct kv_map_info *map = kv_client_map(kv_client_of(r->k->kv));
+    if (replaces && !item->discards && map != NULL && map->feature_level < ENTRY_SWAPPED_NAMES)
+        return refuse(r, item,
+                      "has keys, which cannot be replaced before the upgrade is finalized; next: restore it --as "
+                      "another name, or kvctl upgrade finalize");
     if (replaces) return EXIT_OK;
     return refuse(r, item, "is not empty; next: restore it --as another name, or --force to replace its keys");
 }
@@ -156,15 +161,15 @@ static uint32_t default_replicas(const struct plan *p)
 {
     const struct kv_map_info *map = kv_client_map(kv_client_of(p->r->k->kv));
     for (uint32_t i = 0; map != NULL && i < map->partition_count; i++)
-        if (map->partitions[i].keyspace == KV_KEYSPACE_DEFAULT) return map->partitions[i].node_count;
+        if (map->partitions[i].keyspace == p->present[0].id) return map->partitions[i].node_count;
     return 1;
 }
 
 /* Nobody creates `default`, so it gets the saved settings unless it was altered here. */
 static bool takes_settings(const struct restore_item *item, bool gets_zones)
 {
-    return item->present != NULL && item->present->id == KV_KEYSPACE_DEFAULT && item->present->replicas == 0 &&
-           item->saved.id == KV_KEYSPACE_DEFAULT && (item->saved.replicas != 0 || gets_zones);
+    return item->present != NULL && kv_keyspace_is_default(item->present) && item->present->replicas == 0 &&
+           kv_keyspace_is_default(&item->saved) && (item->saved.replicas != 0 || gets_zones);
 }
 
 static bool is_within_zones(const struct kv_keyspace *k, const struct kv_keyspace *asked)
@@ -349,8 +354,8 @@ static const struct restore_item *item_replacing(const struct restore *r, uint64
 }
 
 /* At most: the free space, and what the node's data file takes beside the keys that stay. UINT64_MAX: it does not say.
- * Adds to *saved the bytes there that the swap copies in order to keep them. */
-static uint64_t room_of(const struct restore *r, const struct node *n, uint64_t *saved)
+ * Sets *can_discard if the restore replaces keys there. */
+static uint64_t room_of(const struct restore *r, const struct node *n, bool *can_discard)
 {
     if (json_object_get(n->json, "free_bytes") == NULL) return UINT64_MAX;
     json_t *groups = json_object_get(n->json, "groups");
@@ -360,8 +365,7 @@ static uint64_t room_of(const struct restore *r, const struct node *n, uint64_t 
         const struct restore_item *item = item_replacing(r, nodes_number(g, "keyspace"));
         bool is_given_up = item != NULL && (item->is_empty || (item->discards && item->saved.mode == KV_MODE_CP));
         if (!is_given_up) kept += nodes_number(g, "bytes");
-        if (!is_given_up && item != NULL && item->saved.mode == KV_MODE_CP && !r->refills)
-            *saved += nodes_number(g, "bytes");
+        *can_discard |= !is_given_up && item != NULL && item->saved.mode == KV_MODE_CP && !r->refills;
     }
     return nodes_number(n->json, "free_bytes") + (used > kept ? used - kept : 0);
 }
@@ -371,25 +375,22 @@ static int room_check(const struct plan *p)
 {
     const struct restore *r = p->r;
     uint32_t nodes = storage_nodes(p, &(struct kv_keyspace){0});
-    uint64_t copy = 0, needed = 0, saved = 0, room = 0, all_room = 0;
+    uint64_t copy = 0, needed = 0, room = 0;
+    bool can_discard = false;
     for (const struct restore_item *item = r->items; item < r->items + r->item_count; item++) {
         uint32_t replicas = item->wanted.replicas != 0 ? item->wanted.replicas : default_replicas(p);
         copy += item->bytes;
         needed += item->bytes * (replicas < nodes ? replicas : nodes);
     }
     for (const struct node *n = p->nodes; n < p->nodes + p->node_count; n++) {
-        uint64_t own = stores(n) ? room_of(r, n, &saved) : 0;
+        uint64_t own = stores(n) ? room_of(r, n, &can_discard) : 0;
         room += own < copy ? own : copy;
-        if (ckd_add(&all_room, all_room, own)) all_room = UINT64_MAX;
     }
-    uint64_t lacking_bytes = room < needed ? needed - room : 0;
-    if (all_room < needed + saved && needed + saved - all_room > lacking_bytes)
-        lacking_bytes = needed + saved - all_room;
-    if (lacking_bytes == 0) return EXIT_OK;
+    if (room >= needed) return EXIT_OK;
     char lacking[24];
-    nodes_size_text(lacking_bytes, lacking);
+    nodes_size_text(needed - room, lacking);
     kvctl_say(r->k, "nothing is restored: the disks lack room for at least %s; next: free some, %sor add nodes",
-              lacking, saved > 0 ? "give up a keyspace's present keys with --discard NAME, " : "");
+              lacking, can_discard ? "give up a keyspace's present keys with --discard NAME, " : "");
     return EXIT_CONDITION;
 }
 

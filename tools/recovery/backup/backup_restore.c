@@ -87,7 +87,7 @@ static int layout_restore(const struct restore *r, const struct restore_item *it
         return EXIT_OK;
     struct kv_keyspace named = *current;
     named.name = item->wanted.name; /* the client's map may be replaced meanwhile */
-    bool is_chosen = current->id != KV_KEYSPACE_DEFAULT || current->layout == KV_LAYOUT_PINNED;
+    bool is_chosen = !kv_keyspace_is_default(current) || current->layout == KV_LAYOUT_PINNED;
     return is_chosen ? EXIT_OK : layout_alter(r->k, &named, saved, false);
 }
 
@@ -105,7 +105,6 @@ static int staging_code(struct swapping *w, enum kv_err err)
     return err == KV_OK ? EXIT_OK : EXIT_CONDITION;
 }
 
-/* Leaves the id of the restore 0 if there is no keyspace to restore. */
 static int staging_start(struct swapping *w)
 {
     struct restore *r = w->r;
@@ -114,8 +113,8 @@ static int staging_start(struct swapping *w)
     if (names == NULL) return EXIT_INTERNAL;
     for (const struct restore_item *item = r->items; item < r->items + r->item_count; item++)
         names[count++] = (struct restore_part){.name = item->wanted.name};
-    if (count == 0) return EXIT_OK;
     int code = session_connect(&w->session);
+    if (code == EXIT_OK) code = staging_code(w, archive_map_refresh(&w->session.link));
     if (code == EXIT_OK) code = staging_code(w, staging_begin(&w->staging, names, count, 0));
     if (code == EXIT_OK && (r->watch = restore_watch_start(r->k, w->staging.record.id, true)) == NULL)
         code = EXIT_INTERNAL;
@@ -178,12 +177,13 @@ static int targets_define(struct restore *r)
 static int part_add(struct swapping *w, const struct restore_item *item, const struct kv_keyspace *target)
 {
     const struct kv_keyspace *budgeted = restore_budget_model(w->r, item);
+    bool is_new_ap = item->present == NULL && item->saved.mode == KV_MODE_AP;
     struct staging_order o = {.target = target,
                               .source = item->hidden.id,
-                              .keeping = w->r->refills           ? RESTORE_REFILLS
-                                         : item->discards        ? RESTORE_DISCARDS
-                                         : item->present == NULL ? RESTORE_FINDS_NONE
-                                                                 : RESTORE_KEEPS,
+                              .keeping = w->r->refills    ? RESTORE_REFILLS
+                                         : item->discards ? RESTORE_DISCARDS
+                                         : is_new_ap      ? RESTORE_FINDS_NONE
+                                                          : RESTORE_KEEPS,
                               .budget = kv_keyspace_budget(budgeted),
                               .eviction = budgeted->eviction};
     if (target != NULL) return staging_code(w, staging_add(&w->staging, &o));
@@ -198,8 +198,9 @@ static int swap(struct swapping *w)
     struct kv_keyspace *now = NULL;
     uint32_t count = 0;
     int code = session_connect(&w->session);
+    if (code == EXIT_OK) code = staging_code(w, archive_map_refresh(&w->session.link));
     if (code == EXIT_OK) code = staging_code(w, staging_await_turn(&w->staging));
-    if (code == EXIT_OK) code = restore_sagas_check(r);
+    if (code == EXIT_OK && r->item_count > 0) code = restore_sagas_check(r);
     if (code == EXIT_OK) code = keyspaces_read(r->k, &r->arena, &now, &count);
     for (const struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++)
         code = part_add(w, item, backup_keyspace_named(now, count, item->wanted.name));
@@ -226,6 +227,7 @@ static int keys_fail(struct swapping *w, int code)
     if (record->phase != RESTORE_LOADING && !record->is_cancelled)
         kvctl_say(r->k,
                   "the cluster goes on with the swap; next: kvctl backup restores, then restore again with --force");
+    else if (w->staging.has_filled) kvctl_say(r->k, "the restore is incomplete; next: run it again");
     else kvctl_say(r->k, "nothing is restored%s", r->discarded == NULL ? ", and no key is deleted" : "");
     code = stopped != EXIT_OK ? stopped : record->is_cancelled ? EXIT_CONDITION : code;
     kv_arena_free(&arena);
@@ -239,12 +241,13 @@ static int keys_restore(struct restore *r, struct progress *bar, struct backup_t
     int code = staging_start(&w);
     for (struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++)
         code = hidden_load(&w, item, bar, sent);
-    if (code == EXIT_OK && r->replay != NULL) code = r->replay(r, sent);
+    if (code == EXIT_OK && r->replay != NULL && r->item_count > 0) code = r->replay(r, sent);
     progress_end(bar);
     if (code == EXIT_OK) code = restore_watch_code(r->watch, NULL);
     if (code == EXIT_OK) code = refusals_judge(r);
     if (code == EXIT_OK && !r->refills) code = targets_define(r);
-    if (code == EXIT_OK && w.staging.record.id != 0) code = swap(&w);
+    if (code == EXIT_OK) code = swap(&w);
+    r->id = w.staging.record.id;
     if (code != EXIT_OK) code = keys_fail(&w, code);
     else restore_kept_tell(r->k, &w.staging.record);
     staging_close(&w.staging);
@@ -253,17 +256,36 @@ static int keys_restore(struct restore *r, struct progress *bar, struct backup_t
 
 /* ---- the whole ---- */
 
+/* Has the cluster keep the users and the functions for an undo. `verb` is BEFORE or AFTER. */
+static int state_keep(struct restore *r, const char *verb)
+{
+    struct session s;
+    struct restore_record record;
+    session_init(&s, r->k, NULL);
+    int code = session_connect(&s);
+    enum kv_err err = code == EXIT_OK ? archive_map_refresh(&s.link) : KV_OK;
+    if (code == EXIT_OK && err == KV_OK && archive_swaps_names(&s.link) && r->only == NULL && r->as == NULL)
+        err = restore_call(&s.link, verb, &(struct restore_record){.id = r->id}, &r->arena, &record);
+    return err == KV_OK || err == KV_NOT_FOUND ? code : session_fail(&s, err); /* The operator may have forgotten it. */
+}
+
 static int rest_restore(struct restore *r)
 {
-    int code = r->watch != NULL ? restore_await_nodes(r->k) : EXIT_OK;
+    int code = restore_await_nodes(r->k);
     for (const struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++) {
         code = keyspace_look_up(r->k, item->wanted.name);
         if (code == EXIT_OK) code = feed_restore(r->k, item);
         if (code == EXIT_OK) code = layout_restore(r, item);
         if (code == EXIT_OK) code = restore_settings_after_load(r, item);
     }
-    if (code == EXIT_OK) code = restore_state(r, RESTORE_SCRIPTS_AND_SETTINGS);
-    if (code == EXIT_OK && r->has_users) code = restore_users(r);
+    if (code == EXIT_OK) code = state_keep(r, "BEFORE");
+    if (code == EXIT_OK) {
+        code = r->has_only_users ? EXIT_OK : restore_state(r, RESTORE_SCRIPTS_AND_SETTINGS);
+        if (code == EXIT_OK && r->has_users) code = restore_users(r);
+        int kept = state_keep(r, "AFTER");
+        if (code == EXIT_OK) code = kept;
+    }
+    if (r->has_only_users) return code;
     if (code == EXIT_OK) code = restore_state(r, RESTORE_SAGAS); /* their steps need their users' rights */
     if (code == EXIT_OK) restore_grants_advise(r);
     if (code != EXIT_OK) kvctl_say(r->k, "the restore is incomplete; next: run it again with --force");
@@ -312,7 +334,9 @@ int restore_run(struct restore *r, const struct args *a)
     progress_start(&bar, k->progress, "restore", 0);
     int code = options_read(r, a);
     if (code == EXIT_OK && r->has_only_users) {
-        code = restore_only_users(r);
+        code = backup_use(k, kv_str("default"));
+        if (code == EXIT_OK) code = restore_users_check(r);
+        if (code == EXIT_OK) code = carry_out(r, &bar, &(struct backup_totals){});
     } else if (code == EXIT_OK) {
         code = restore_plan(r);
         struct backup_totals sent = {.keyspaces = r->item_count};

@@ -87,7 +87,7 @@ static int number_plan(struct restore *r, struct restore_item *item, struct cata
 static bool spared_others(const struct restore_item *item)
 {
     if (!has_own_name(item) || !kv_is_plain_database(&item->saved)) return false;
-    return item->saved.id == KV_KEYSPACE_DEFAULT ? !item->saved.allows_flushall : item->saved.database == 0;
+    return kv_keyspace_is_default(&item->saved) ? !item->saved.allows_flushall : item->saved.database == 0;
 }
 
 int restore_settings_plan(struct restore *r, const struct kv_keyspace *present, uint32_t count)

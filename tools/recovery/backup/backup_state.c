@@ -23,7 +23,8 @@
 static bool is_replaced(const struct restore *r, uint32_t keyspace)
 {
     for (const struct restore_item *item = r->items; item < r->items + r->item_count; item++)
-        if (item->present != NULL && item->present->id == keyspace) return true;
+        if (item->present != NULL && (item->present->id == keyspace || kv_keyspace_first_id(item->present) == keyspace))
+            return true;
     return false;
 }
 
@@ -86,12 +87,14 @@ static uint32_t steps_translate(const struct restore *r, struct keyspaces now, s
     uint32_t translated = 0;
     for (struct kv_saga_step *step = saga->steps; step < saga->steps + saga->step_count; step++) {
         const struct restore_item *item = r->items;
-        while (item < r->items + r->item_count && item->saved.id != step->keyspace) item++;
+        while (item < r->items + r->item_count && item->saved.id != step->keyspace &&
+               kv_keyspace_first_id(&item->saved) != step->keyspace)
+            item++;
         if (item == r->items + r->item_count) continue;
         *is_touched = true;
         const struct kv_keyspace *here = backup_keyspace_named(now.list, now.count, item->wanted.name);
         if (here == NULL || !kv_slice_eq(item->wanted.name, item->saved.name)) continue;
-        step->keyspace = here->id;
+        step->keyspace = kv_keyspace_first_id(here);
         translated++;
     }
     return translated;

@@ -1,4 +1,5 @@
 #include "client/base/text.h"
+#include "server/commands/entry_rules.h"
 #include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/output.h"
 #include "tools/recovery/commands/archive.h"
@@ -128,11 +129,31 @@ static int done_print(const struct kvctl *k, const struct restore_record *r, con
     return nodes_record_print(k, &json);
 }
 
+/* Whether every node answers, and none runs 0.5.0. */
+static bool are_nodes_upgraded(struct kvctl *k)
+{
+    uint32_t count = 0;
+    int code;
+    struct node *nodes = nodes_read_status(k, &count, &code);
+    bool are_upgraded = nodes != nullptr;
+    for (uint32_t i = 0; are_upgraded && i < count; i++)
+        are_upgraded = nodes[i].state == KV_NODE_REMOVED ||
+                       nodes_number(nodes[i].json, "feature_supported") >= ENTRY_SWAPPED_NAMES;
+    nodes_free(nodes, count);
+    return are_upgraded;
+}
+
 static int cancel(struct session *s, const struct restore_record *r)
 {
     struct staging staging = {.link = &s->link};
     const struct restore_record asked = {.id = r->id, .why = kv_str("it was cancelled by kvctl backup undo")};
     enum kv_err err = restore_call(&s->link, "CANCEL", &asked, &staging.arena, &staging.record);
+    if (err == KV_OK && restore_has_cleared(&staging.record)) {
+        if (are_nodes_upgraded(s->k)) err = staging_turn_back(&staging);
+        else
+            kvctl_say(s->k,
+                      "only a coordinator of 0.5.0 turns this swap back; else upgrade all nodes, and run this again");
+    }
     if (err == KV_OK) err = staging_await(&staging);
     bool is_cancelled = staging.record.phase == RESTORE_ENDED && staging.record.is_cancelled;
     staging_close(&staging);

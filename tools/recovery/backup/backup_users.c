@@ -346,13 +346,6 @@ int restore_users(struct restore *r)
     return walk(r, true);
 }
 
-int restore_only_users(struct restore *r)
-{
-    int code = backup_use(r->k, kv_str("default"));
-    if (code == EXIT_OK) code = restore_users_check(r);
-    return code == EXIT_OK ? restore_users(r) : code;
-}
-
 /* ---- rights that ended with a drop ---- */
 
 static void grants_advise(struct walk *w, struct kv_slice keyspace)

@@ -338,7 +338,7 @@ int archive_unfollow_run(struct kvctl *k, const struct args *a, const char *cons
 int archive_before_drop(struct kvctl *k, const struct kv_keyspace *keyspace, bool force)
 {
     struct session s;
-    if (keyspace->mode != KV_MODE_CP || keyspace->is_protected || keyspace->id == KV_KEYSPACE_DEFAULT) return EXIT_OK;
+    if (keyspace->mode != KV_MODE_CP || keyspace->is_protected || kv_keyspace_is_default(keyspace)) return EXIT_OK;
     session_init(&s, k, NULL);
     s.link.client = kv_client_of(k->kv);
     if (archive_drain(&s.link, keyspace, k->timeout_given ? k->timeout_ms : DRAIN_MS) == KV_OK) return EXIT_OK;

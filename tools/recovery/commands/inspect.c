@@ -24,6 +24,7 @@ static void event_print(void *argument, const char *name)
     struct listing *l = argument;
     struct archive_event e;
     if (!archive_event_parse(name, &e) || l->state->base_count == 0 || e.time_ms < l->state->bases[0].from_ms) return;
+    if (hidden_name_restore(kv_str(e.keyspace)) != 0) return;
     if (e.kind == ARCHIVE_EVENT_FLUSH && l->last.kind == ARCHIVE_EVENT_FLUSH &&
         strcmp(e.keyspace, l->last.keyspace) == 0 && e.time_ms < l->last.time_ms + SAME_FLUSH_MS)
         return;
@@ -71,6 +72,7 @@ static void lags_print(struct listing *l, struct kv_slice encoded_cursors)
     (void)archive_cursors_decode(encoded_cursors, &cursors);
     for (const struct archive_keyspace *k = cursors.keyspaces; k < cursors.keyspaces + cursors.count; k++) {
         const struct archive_lag *lag = archive_lag_find(&l->state->lags, k->id);
+        if (hidden_name_restore(kv_str(k->name)) != 0) continue;
         if ((lag == NULL && !archive_keyspace_is_omitted(k)) || !kv_name_is_valid(kv_str(k->name))) continue;
         if (!l->is_json && lag == NULL) {
             kv_buf_printf(&l->text, "omitted     %s is unavailable, and is not in the newest base\n", k->name);

@@ -59,24 +59,21 @@ static int result_print(struct kvctl *k, const struct promotion *p)
     return EXIT_OK;
 }
 
-static void rewind_tell(struct standby *s, const struct kv_keyspace *present, uint64_t moment_ms)
+static void closed_tell(struct standby *s, uint32_t keyspace)
 {
     struct kvctl *k = container_of(s, struct standby_job, standby)->session->k;
-    const char *why = s->replay.link->why, *name = (const char *)present->name.data;
-    if (moment_ms != 0)
-        kvctl_say(k, "keyspace %.*s was being restored: loading its keys of %s, while the others take writes",
-                  (int)present->name.size, name, moment_text(moment_ms).text);
-    else
-        kvctl_say(k,
-                  "keyspace %.*s was unavailable or being restored at that moment, and refuses commands%s%s; next: "
-                  "drop it, or restore it --at an earlier one with --force",
-                  (int)present->name.size, name, why[0] != '\0' ? ": " : "", why);
+    char name[KV_NAME_BYTES_MAX + 1];
+    nodes_keyspace(kv_client_map(s->replay.link->client), keyspace, name);
+    kvctl_say(k,
+              "keyspace %s was unavailable or being restored at that moment, and refuses commands; next: drop it, or "
+              "restore it --at an earlier one with --force",
+              name);
 }
 
 static int promotion_finish(struct standby_job *j, struct promotion *p)
 {
     struct session *s = j->session;
-    p->tell_rewind = rewind_tell;
+    p->tell_closed = closed_tell;
     enum kv_err err = promotion_run(&j->standby, p);
     if (err == KV_OK) return result_print(s->k, p);
     kvctl_say(s->k, "%s", s->link.why);

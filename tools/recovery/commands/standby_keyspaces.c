@@ -167,7 +167,7 @@ static int definition_alter(struct standby_job *j, const struct kv_keyspace *sou
     struct kv_keyspace wanted = *present, asked = *source;
     uint64_t retention_ms = source->idempotency_retention_ms;
     if (!zones_parse(k, args_get(j->args, "zones"), &asked)) return EXIT_USAGE;
-    if (present->id == KV_KEYSPACE_DEFAULT && present->replicas == 0 && asked.zone_count > 0)
+    if (kv_keyspace_is_default(present) && present->replicas == 0 && asked.zone_count > 0)
         return default_place(j, source, present);
     if (retention_ms == 0 || retention_ms == present->idempotency_retention_ms) return EXIT_OK;
     wanted.based_on = kv_keyspace_digest(present);

@@ -1,13 +1,17 @@
 #include "tools/recovery/restore/client.h"
 
-#include "client/base/endian.h"
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "client/wire/eviction.h"
 #include "server/backup/restore_plan.h"
 #include "server/commands/collection/element_key.h"
 #include "tools/recovery/archive/fetch.h"
 #include "tools/recovery/archive/loader.h"
+#include "tools/recovery/restore/fill.h"
 #include "tools/recovery/restore/in_doubt.h"
 
-enum { POLL_MS = 20, POLL_MS_MAX = 500, HIDDEN_PARTITIONS_MAX = 64, PATIENCE_MS = 60000, ID_BYTES = sizeof(uint32_t) };
+enum { POLL_MS = 20, POLL_MS_MAX = 500, PATIENCE_MS = 60000 };
 #define TEXT(s) (int)(s).size, (s).size == 0 ? "" : (const char *)(s).data
 
 static enum kv_err out_of_memory(struct archive_link *l)
@@ -55,11 +59,34 @@ enum kv_err staging_begin(struct staging *s, struct restore_part *names, uint32_
 
 /* ---- hidden keyspaces ---- */
 
+/* Gives a range keyspace the boundaries that its model has now, or was defined with. It does without those that could
+ * divide a collection. */
+static enum kv_err splits_take(struct staging *s, const struct kv_keyspace *model, struct kv_keyspace *out)
+{
+    const struct kv_map_info *map = kv_client_map(s->link->client);
+    uint32_t count = model->id != 0 && map != nullptr ? map->partition_count : model->split_count;
+    out->splits = kv_arena_alloc(&s->arena, (count + 1) * sizeof *out->splits);
+    if (out->splits == nullptr) return out_of_memory(s->link);
+    out->split_count = 0;
+    for (uint32_t i = 0; i < count && out->split_count + 1 < KV_KEYSPACE_PARTITIONS_MAX; i++) {
+        struct kv_key key;
+        struct element_key anchor;
+        bool is_mapped = model->id != 0 && map != nullptr;
+        if (is_mapped && map->partitions[i].keyspace != model->id) continue;
+        struct kv_slice split = is_mapped ? kv_key_user(KV_KEY_RANGE, map->partitions[i].from) : model->splits[i];
+        if (split.size > 0 && split.size <= KV_SHORT_KEY_BYTES_MAX && kv_key_range(model->id, split, &key) == KV_OK &&
+            !element_boundary_cuts(model->kind, kv_key_slice(&key), &anchor))
+            out->splits[out->split_count++] = split;
+    }
+    return KV_OK;
+}
+
 /* A keyspace that lacks nodes for its replicas gets fewer, as in any restore. */
 static enum kv_err definition_make(struct staging *s, const struct kv_keyspace *model, struct kv_keyspace *out)
 {
     const struct kv_map_info *map = kv_client_map(s->link->client);
     uint32_t partitions = 0, replicas = 0;
+    bool is_default = kv_keyspace_is_default(model);
     *out = *model;
     for (uint32_t i = 0; model->id != 0 && map != nullptr && i < map->partition_count; i++) {
         const struct kv_partition_info *p = &map->partitions[i];
@@ -68,7 +95,7 @@ static enum kv_err definition_make(struct staging *s, const struct kv_keyspace *
     }
     if (model->id != 0 && model->mode == KV_MODE_CP) {
         if (replicas != 0 && (model->replicas == 0 || replicas < model->replicas)) out->replicas = replicas;
-        if (model->id == KV_KEYSPACE_DEFAULT && map != nullptr && map->keyspace_count > 0)
+        if (is_default && model->value_bytes_max == 0 && map != nullptr && map->keyspace_count > 0)
             out->value_bytes_max = map->keyspaces[0].value_bytes_max;
         *out = restore_definition(out, out->replicas != 0 ? out->replicas : 1);
         out->based_on = model->id;
@@ -78,22 +105,32 @@ static enum kv_err definition_make(struct staging *s, const struct kv_keyspace *
     if (model->mode == KV_MODE_AP) return KV_OK;
     out->target = model->target; /* The keys that an undo needs get more replicas when nodes join. */
     bool lacks_nodes = map != nullptr && map->node_count == out->replicas && out->replicas < KV_REPLICAS_DEFAULT;
-    if (model->id == KV_KEYSPACE_DEFAULT && lacks_nodes) out->target.replicas = KV_REPLICAS_DEFAULT;
+    if (is_default && lacks_nodes) out->target.replicas = KV_REPLICAS_DEFAULT;
     out->is_target_implied = out->target.replicas != 0;
     out->layout = KV_LAYOUT_PINNED;
     if (partitions != 0) out->partitions = partitions;
-    if (out->partitions > HIDDEN_PARTITIONS_MAX) out->partitions = HIDDEN_PARTITIONS_MAX;
-    out->splits = kv_arena_alloc(&s->arena, (model->split_count + 1) * sizeof *out->splits);
-    if (out->splits == nullptr) return out_of_memory(s->link);
-    out->split_count = 0;
-    for (uint32_t i = 0; i < model->split_count; i += 1 + model->split_count / HIDDEN_PARTITIONS_MAX) {
-        struct kv_key key;
-        struct element_key anchor;
-        if (kv_key_range(model->id, model->splits[i], &key) == KV_OK &&
-            !element_boundary_cuts(model->kind, kv_key_slice(&key), &anchor))
-            out->splits[out->split_count++] = model->splits[i];
+    if (out->partitions > KV_KEYSPACE_PARTITIONS_MAX) out->partitions = KV_KEYSPACE_PARTITIONS_MAX;
+    return model->kind == KV_KEY_RANGE ? splits_take(s, model, out) : KV_OK;
+}
+
+/* Marks new storage as incomplete, for an archive, and puts its versions above those of the keyspace that it will
+ * replace. */
+static enum kv_err loading_begin(struct staging *s, const struct kv_keyspace *model, const struct kv_keyspace *hidden)
+{
+    struct loader loader = {.link = s->link, .patience_ms = PATIENCE_MS};
+    struct kv_key at, end;
+    enum kv_err err = loader_open(&loader);
+    kv_key_start(model->kind, model->id, &at);
+    kv_key_end(model->kind, model->id, &end);
+    while (err == KV_OK && model->id != 0 && kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) < 0) {
+        struct fetched_partition p;
+        err = fetch_partition(s->link, &at, &p);
+        if (loader.version_epoch < p.version_epoch + HOLD_EPOCHS_AHEAD)
+            loader.version_epoch = p.version_epoch + HOLD_EPOCHS_AHEAD;
     }
-    return KV_OK;
+    if (err == KV_OK) err = loader_mark(&loader, hidden, HOLD_FILLING);
+    loader_close(&loader);
+    return err;
 }
 
 enum kv_err staging_create(struct staging *s, const struct kv_keyspace *model, struct kv_keyspace *out)
@@ -109,69 +146,45 @@ enum kv_err staging_create(struct staging *s, const struct kv_keyspace *model, s
     kv_keyspace_encode(&wanted, &c.own);
     c.args[1] = kv_buf_slice(&c.own);
     err = ask(s->link, &c, &s->arena, &reply);
-    return err != KV_OK || kv_keyspace_decode(reply, &s->arena, out) == KV_OK ? err : malformed(s->link);
+    if (err == KV_OK && kv_keyspace_decode(reply, &s->arena, out) != KV_OK) err = malformed(s->link);
+    return err == KV_OK && out->mode == KV_MODE_CP && out->rule.first_id != 0 ? loading_begin(s, model, out) : err;
 }
 
 /* ---- parts ---- */
 
-static void bound_set(struct kv_key *key, struct kv_slice suffix, uint32_t keyspace)
+static enum kv_err budget_set(struct staging *s, const struct staging_order *o)
 {
-    if (suffix.size == 0) return;
-    be32_put(key->bytes, keyspace);
-    memcpy(key->bytes + ID_BYTES, suffix.data, suffix.size);
-    key->size = (uint16_t)(ID_BYTES + suffix.size);
-}
-
-/* Adds the part, or extends the last one by it. */
-static enum kv_err part_add(struct staging *s, struct restore_part p)
-{
-    struct restore_part *first = (void *)s->parts.data, *last = nullptr;
-    size_t count = s->parts.size / sizeof p;
-    if (count > 0) last = &first[count - 1];
-    bool is_same = last != nullptr && last->target == p.target;
-    if (p.to.size > 0 && (p.to = kv_arena_copy(&s->arena, p.to)).data == nullptr) return out_of_memory(s->link);
-    if (is_same && last->keeping == p.keeping && last->source == p.source && kv_slice_eq(last->to, p.from)) {
-        last->to = p.to;
-        return KV_OK;
-    }
-    if (p.from.size > 0 && (p.from = kv_arena_copy(&s->arena, p.from)).data == nullptr) return out_of_memory(s->link);
-    kv_buf_append(&s->parts, &p, sizeof p);
-    return s->parts.failed || p.name.data == nullptr ? out_of_memory(s->link) : KV_OK;
+    char text[64];
+    struct kv_slice reply;
+    if (o->budget == kv_keyspace_budget(o->target) && o->eviction == o->target->eviction) return KV_OK;
+    (void)snprintf(text, sizeof text, "%" PRIu64 ",%s", o->budget, kv_eviction_text(o->eviction));
+    struct archive_call c = {
+        .op = KV_OP_KSSET, .args = {o->target->name, kv_str("BUDGET"), kv_str(text)}, .arg_count = 3};
+    return ask(s->link, &c, &s->arena, &reply);
 }
 
 enum kv_err staging_add(struct staging *s, const struct staging_order *o)
 {
     const struct kv_keyspace *k = o->target;
-    struct restore_part p = {.name = kv_arena_copy(&s->arena, k->name),
-                             .target = k->id,
-                             .source = o->source,
-                             .keeping = o->keeping,
-                             .budget = o->budget,
-                             .eviction = o->eviction};
-    if (k->mode == KV_MODE_AP) return part_add(s, p);
-    struct kv_keyspace saved = {0};
-    struct kv_key at, end;
-    enum kv_err err = KV_OK;
-    kv_key_start(k->kind, k->id, &at);
-    kv_key_end(k->kind, k->id, &end);
-    bound_set(&at, o->from, k->id);
-    bound_set(&end, o->to, k->id);
-    for (bool is_first = true, is_last = false, has_resolved = false; err == KV_OK && !is_last; is_first = false) {
-        struct kv_key from = at;
-        bool is_closed;
-        err = fetch_is_closed(s->link, &at, &is_closed);
-        is_last = kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) >= 0;
-        if (is_closed && !has_resolved) err = in_doubt_resolve(s->link, k);
-        has_resolved |= is_closed;
-        if (err != KV_OK || (!is_closed && o->keeping == RESTORE_REFILLS)) continue;
-        p.keeping = is_closed ? RESTORE_REFILLS : o->keeping;
-        if (p.keeping == RESTORE_KEEPS && saved.id == 0) err = staging_create(s, k, &saved);
-        p.saved = p.keeping == RESTORE_KEEPS ? saved.id : 0;
-        p.from = is_first ? o->from : kv_slice(from.bytes + ID_BYTES, from.size - ID_BYTES);
-        p.to = is_last ? o->to : kv_slice(at.bytes + ID_BYTES, at.size - ID_BYTES);
-        if (err == KV_OK) err = part_add(s, p);
+    uint32_t partitions, closed = 0;
+    enum kv_err err =
+        k->mode == KV_MODE_CP && !s->is_of_standby ? fetch_count_closed(s->link, k, &partitions, &closed) : KV_OK;
+    if (err == KV_OK && closed > 0) err = in_doubt_resolve(s->link, k);
+    if (err != KV_OK) return err;
+    if (k->mode == KV_MODE_CP && (o->keeping == RESTORE_REFILLS || !archive_swaps_names(s->link))) {
+        s->has_filled = true;
+        enum fill_scope scope = o->keeping == RESTORE_REFILLS ? FILL_CLOSED : FILL_EMPTY;
+        err = fill_run(s->link, &(struct fill_order){.target = k, .source = o->source, .scope = scope});
+        return err == KV_OK ? budget_set(s, o) : err;
     }
-    return err;
+    const struct restore_part p = {.name = kv_arena_copy(&s->arena, k->name),
+                                   .target = k->id,
+                                   .source = o->source,
+                                   .keeping = o->keeping,
+                                   .budget = o->budget,
+                                   .eviction = o->eviction};
+    kv_buf_append(&s->parts, &p, sizeof p);
+    return s->parts.failed || p.name.data == nullptr ? out_of_memory(s->link) : KV_OK;
 }
 
 /* ---- the swap ---- */
@@ -221,9 +234,6 @@ enum kv_err staging_commit(struct staging *s)
 {
     struct restore_record asked = {.id = s->record.id, .parts = (void *)s->parts.data};
     asked.part_count = (uint32_t)(s->parts.size / sizeof *asked.parts);
-    if (asked.part_count > RESTORE_PARTS_MAX)
-        return archive_fail(s->link, KV_TOO_BIG, "it has over %d ranges; next: restore one --keyspace at a time",
-                            RESTORE_PARTS_MAX);
     for (;;) {
         struct loader loader = {.link = s->link};
         enum kv_err err = s->is_of_standby ? KV_OK : loader_open(&loader);
@@ -235,7 +245,7 @@ enum kv_err staging_commit(struct staging *s)
         err = restore_call(s->link, "RENEW", &(struct restore_record){.id = asked.id}, &arena, &now);
         bool is_committed = err == KV_OK && now.phase != RESTORE_LOADING;
         kv_arena_free(&arena);
-        if (is_committed) s->record.phase = RESTORE_CLOSING;
+        if (is_committed) s->record.phase = RESTORE_PREPARING;
         if (err != KV_OK || is_committed || (err = staging_await_turn(s)) != KV_OK) return err;
     }
 }
@@ -295,23 +305,57 @@ static enum kv_err target_find(struct staging *s, struct kv_slice name, struct k
                         TEXT(name));
 }
 
+/* Adds the part that undoes the parts from `first` to `end`, which have one name. Only 0.5.0 made several. */
+static enum kv_err undo_add(struct staging *s, const struct restore_part *first, const struct restore_part *end)
+{
+    struct kv_keyspace target = {}, empty = {};
+    struct staging_order o = {&target, 0, RESTORE_KEEPS, first->budget, first->eviction};
+    struct restore_record renewed;
+    bool is_undoable = false;
+    for (const struct restore_part *p = first; p < end; p++) {
+        is_undoable |= p->keeping <= RESTORE_FINDS_NONE;
+        if (p->saved != 0) o.source = p->saved;
+    }
+    if (!is_undoable) return KV_OK;
+    enum kv_err err = restore_call(s->link, "RENEW", &(struct restore_record){.id = s->record.id}, &s->arena, &renewed);
+    if (err == KV_OK) err = target_find(s, first->name, &target);
+    if (err == KV_OK && target.mode == KV_MODE_CP && !archive_swaps_names(s->link))
+        return archive_fail(s->link, KV_CONDITION,
+                            "nothing is undone before the upgrade is finalized; next: kvctl upgrade finalize");
+    if (err == KV_OK && o.source == 0 && (err = staging_create(s, &target, &empty)) == KV_OK) o.source = empty.id;
+    return err == KV_OK ? staging_add(s, &o) : err;
+}
+
 enum kv_err staging_undo(struct staging *s, const struct restore_record *undone)
 {
-    enum kv_err err = staging_begin(s, undone->parts, undone->part_count, undone->id);
+    const struct restore_part *first = undone->parts, *end = first + undone->part_count;
+    enum kv_err err = archive_map_refresh(s->link);
+    if (err == KV_OK) err = staging_begin(s, undone->parts, undone->part_count, undone->id);
     if (err == KV_OK) err = staging_await_turn(s);
-    const struct restore_part *first = undone->parts; /* of its keyspace */
-    for (const struct restore_part *p = first; err == KV_OK && p < undone->parts + undone->part_count; p++) {
-        struct kv_keyspace target;
-        struct restore_record renewed;
-        if (p->target != first->target) first = p;
-        if (p->keeping > RESTORE_FINDS_NONE) continue;
-        err = restore_call(s->link, "RENEW", &(struct restore_record){.id = s->record.id}, &s->arena, &renewed);
-        if (err == KV_OK) err = target_find(s, p->name, &target);
-        const struct staging_order o = {&target, p->saved,      RESTORE_KEEPS,  p->from,
-                                        p->to,   first->budget, first->eviction};
-        if (err == KV_OK) err = staging_add(s, &o);
+    for (const struct restore_part *next = first; err == KV_OK && first < end; first = next) {
+        while (next < end && kv_slice_eq(next->name, first->name)) next++;
+        err = undo_add(s, first, next);
     }
-    if (err == KV_OK && s->parts.size == 0)
+    if (err == KV_OK && s->parts.size == 0 && !archive_swaps_names(s->link))
         err = archive_fail(s->link, KV_CONDITION, "restore %u has kept none of the keys that it replaced", undone->id);
     return err == KV_OK ? staging_commit(s) : err;
+}
+
+enum kv_err staging_turn_back(struct staging *s)
+{
+    struct restore_record r = s->record, next = {.id = r.id};
+    struct kv_keyspace *list = nullptr;
+    uint32_t count = 0;
+    assert(r.is_cancelled && restore_has_cleared(&r));
+    enum kv_err err = archive_keyspaces_read(s->link, &s->arena, &list, &count);
+    for (const struct restore_part *p = r.parts; p < r.parts + r.part_count; p++)
+        for (const struct kv_keyspace *k = list; err == KV_OK && k < list + count; k++)
+            if (k->id == p->target && k->mode == KV_MODE_CP && p->keeping != RESTORE_REFILLS)
+                err = fill_run(s->link, &(struct fill_order){k, p->source, p->from, p->to, FILL_ALL});
+    while (err == KV_OK && restore_has_cleared(&r)) {
+        next.step = r.step;
+        next.phase = r.phase + 1;
+        err = restore_call(s->link, "STEP", &next, &s->arena, &r);
+    }
+    return err;
 }

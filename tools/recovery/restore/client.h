@@ -16,8 +16,9 @@
  * The functions block, and put the cause of an error into the link's `why`. */
 struct staging {
     struct archive_link *link;    /* in */
-    bool is_of_standby;           /* in: a follower or a promotion restores AP keyspaces. The rest begins as zero. */
+    bool is_of_standby;           /* in: a follower or a promotion exchanges the names. The rest begins as zero. */
     struct restore_record record; /* as last read; id 0: it has not begun */
+    bool has_filled;              /* It has begun to copy rows into a target (fill.h). */
     /* private */
     struct kv_arena arena, record_arena;
     struct kv_buf parts;
@@ -39,14 +40,12 @@ enum kv_err staging_await_turn(struct staging *s);
 
 struct staging_order {
     const struct kv_keyspace *target; /* as the catalog has it now */
-    uint32_t source;                  /* 0: no keys */
-    enum restore_keeping keeping;     /* of the ranges that serve; RESTORE_REFILLS leaves those alone */
-    struct kv_slice from, to;         /* as in a restore_part */
+    uint32_t source;
+    enum restore_keeping keeping; /* RESTORE_REFILLS: only the partitions that wait for a restore get their keys. */
     uint64_t budget;
     uint8_t eviction;
 };
-/* Adds the parts for one keyspace, and creates the keyspace that saves its keys. Partitions that refuse commands, such
- * as those that were given up, have nothing to save. */
+/* Adds one keyspace to the swap. Where names cannot be exchanged, it copies the rows at once instead (fill.h). */
 enum kv_err staging_add(struct staging *s, const struct staging_order *o);
 enum kv_err staging_commit(struct staging *s);
 /* Waits for the end of the swap. KV_CONDITION: it was cancelled. */
@@ -59,4 +58,7 @@ enum kv_err restores_settle(struct archive_link *l);
 
 /* Runs a restore whose sources are the keys that restore `undone` has replaced, up to the commit. */
 enum kv_err staging_undo(struct staging *s, const struct restore_record *undone);
+/* Copies back the rows that the cancelled swap in `record` has deleted. Only a coordinator of 0.5.0 leaves such a swap,
+ * and none may run any more. */
+enum kv_err staging_turn_back(struct staging *s);
 #endif

@@ -65,9 +65,9 @@ static enum kv_err survey_read(struct survey *s)
     kv_buf_clear(&s->locks);
     kv_buf_clear(&s->lost);
     while (kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) < 0) {
-        bool is_closed;
+        struct fetched_partition p;
         struct kv_range range = {.from = kv_arena_copy(&s->arena, kv_key_slice(&at))};
-        enum kv_err err = fetch_is_closed(s->link, &at, &is_closed);
+        enum kv_err err = fetch_partition(s->link, &at, &p);
         if (archive_is_transient(err))
             return archive_fail(s->link, err,
                                 "a partition of keyspace %.*s does not answer, and may hold parts of transactions; "
@@ -75,7 +75,7 @@ static enum kv_err survey_read(struct survey *s)
                                 (int)s->keyspace->name.size, (const char *)s->keyspace->name.data);
         range.to = kv_arena_copy(&s->arena, kv_key_slice(&at));
         if (range.from.data == nullptr || range.to.data == nullptr) return out_of_memory(s);
-        if (is_closed) kv_buf_append(&s->lost, &range, sizeof range);
+        if (p.is_closed) kv_buf_append(&s->lost, &range, sizeof range);
         else if (err == KV_OK) err = fetch_rows(s->link, STORE_LOCKS, range, lock_add, s);
         if (err != KV_OK) return err;
     }

@@ -1,6 +1,7 @@
 #include "tools/recovery/standby/mirror.h"
 
 #include "client/wire/database.h"
+#include "tools/recovery/restore/client.h"
 #include "tools/recovery/standby/stage.h"
 
 struct list {
@@ -13,14 +14,28 @@ struct catalogs {
     struct list sources, present;
 };
 
+/* Of the hidden keyspaces, only those count that mirror the source's. */
 static enum kv_err present_read(struct standby *s, struct catalogs *c)
 {
-    return archive_keyspaces_read(s->replay.link, &c->arena, &c->present.at, &c->present.count);
+    struct list *list = &c->present;
+    enum kv_err err = archive_keyspaces_read_all(s->replay.link, &c->arena, &list->at, &list->count);
+    for (uint32_t i = list->count; err == KV_OK && i-- > 0;)
+        if (keyspace_is_hidden(&list->at[i]) && hidden_name_restore(list->at[i].name) != RESTORE_OF_STANDBY)
+            list->at[i] = list->at[--list->count];
+    return err;
 }
 
+/* The AP keyspaces come from backups. A standby below feature level 7 follows a restore by loading a base. */
 static enum kv_err catalogs_read(struct standby *s, struct catalogs *c)
 {
-    enum kv_err err = replay_keyspaces(&s->replay, &c->arena, &c->sources.at, &c->sources.count);
+    struct list *list = &c->sources;
+    enum kv_err err = replay_keyspaces_all(&s->replay, &c->arena, &list->at, &list->count);
+    for (uint32_t i = list->count; err == KV_OK && i-- > 0;) {
+        if (!keyspace_is_hidden(&list->at[i])) continue;
+        if (!archive_swaps_names(s->replay.link)) err = archive_map_refresh(s->replay.link);
+        if (list->at[i].mode == KV_MODE_AP || !archive_swaps_names(s->replay.link))
+            list->at[i] = list->at[--list->count];
+    }
     return err == KV_OK ? present_read(s, c) : err;
 }
 
@@ -45,6 +60,13 @@ static bool has_pair(const struct role *role, uint32_t source)
     return false;
 }
 
+static bool is_paired(const struct role *role, const struct kv_keyspace *present)
+{
+    for (uint32_t i = 0; present != nullptr && i < role->pair_count; i++)
+        if (role->pairs[i].id == present->id) return true;
+    return false;
+}
+
 /* The rights on a keyspace end with it, and the source may still have them. */
 static enum kv_err drop(struct standby *s, const struct kv_keyspace *present)
 {
@@ -52,28 +74,44 @@ static enum kv_err drop(struct standby *s, const struct kv_keyspace *present)
     return s->ops->drop(s, present);
 }
 
+enum fate : uint8_t { FATE_STAYS, FATE_UNPAIRED, FATE_DROPPED, FATE_NEEDS_BASE };
+
+/* A pair joins storage, whatever it is called. Where the source has given a name to other storage, the old one goes on
+ * serving here until mirror_names() replaces it. A base is loaded by name. */
+static enum fate fate_of(const struct standby *s, const struct catalogs *c, const struct role_pair *pair)
+{
+    const struct kv_keyspace *source = by_id(c->sources, pair->source), *present = by_id(c->present, pair->id);
+    const struct kv_keyspace *namesake = present != nullptr ? by_name(c->sources, present->name) : nullptr;
+    if (namesake != nullptr && namesake->mode != KV_MODE_CP) namesake = nullptr;
+    if (s->row.role.position == 0) {
+        if (namesake == nullptr || !loader_fits(namesake, present)) return FATE_DROPPED;
+        return namesake == source ? FATE_STAYS : FATE_UNPAIRED;
+    }
+    if (source != nullptr && (present == nullptr || !loader_fits(source, present))) return FATE_NEEDS_BASE;
+    if (namesake == nullptr) return source != nullptr && keyspace_is_hidden(present) ? FATE_STAYS : FATE_DROPPED;
+    if (namesake == source || archive_swaps_names(s->replay.link)) return FATE_STAYS;
+    return namesake->rule.first_id != 0 ? FATE_NEEDS_BASE : FATE_DROPPED;
+}
+
 /* Drops what the source has dropped. A keyspace that was dropped here, or whose source has gained labels, is made anew,
- * and that takes a base. */
+ * and that takes a base. So does storage of which the standby has missed the first changes. */
 static enum kv_err pairs_prune(struct standby *s, const struct catalogs *c, bool *needs_base, bool *has_changed)
 {
     struct role *role = &s->row.role;
     enum kv_err err = KV_OK;
     for (uint32_t i = role->pair_count; err == KV_OK && i-- > 0;) {
-        const struct kv_keyspace *source = by_id(c->sources, role->pairs[i].source);
         const struct kv_keyspace *present = by_id(c->present, role->pairs[i].id);
-        if (source != nullptr && present != nullptr && kv_slice_eq(source->name, present->name) &&
-            loader_fits(source, present))
-            continue;
-        if (source != nullptr && role->position != 0) {
-            *needs_base = true;
-            return KV_OK;
-        }
+        enum fate fate = fate_of(s, c, &role->pairs[i]);
+        *needs_base |= fate == FATE_NEEDS_BASE;
+        if (fate == FATE_STAYS || fate == FATE_NEEDS_BASE) continue;
         if (loader_target(&s->replay.loader, role->pairs[i].source) != nullptr)
             loader_remove_target(&s->replay.loader, role->pairs[i].source);
-        if (present != nullptr) err = drop(s, present);
+        if (present != nullptr && fate == FATE_DROPPED) err = drop(s, present);
         role->pairs[i] = role->pairs[--role->pair_count];
         *has_changed = true;
     }
+    for (const struct kv_keyspace *k = c->sources.at; role->position != 0 && k < c->sources.at + c->sources.count; k++)
+        *needs_base |= k->mode == KV_MODE_CP && k->id < role->keyspace_next && !has_pair(role, k->id);
     return err;
 }
 
@@ -90,7 +128,8 @@ static enum standing standing_of(struct standby *s, const struct catalogs *c, co
 {
     const struct role *role = &s->row.role;
     const struct kv_keyspace *source = by_name(c->sources, present->name);
-    if (present->id == KV_KEYSPACE_DEFAULT) return STANDING_CURRENT;
+    if (kv_keyspace_is_default(present)) return STANDING_CURRENT;
+    if (keyspace_is_hidden(present)) return is_paired(role, present) ? STANDING_CURRENT : STANDING_LEFT_OVER;
     if (present->mode != KV_MODE_AP) {
         bool fits = source != nullptr && source->mode == KV_MODE_CP && loader_fits(source, present);
         return fits || !role->is_replacing ? STANDING_CURRENT : STANDING_LEFT_OVER;
@@ -149,9 +188,15 @@ static enum kv_err missing_create(struct standby *s, struct catalogs *c)
     enum kv_err err = KV_OK;
     bool has_created = false;
     for (const struct kv_keyspace *k = c->sources.at; err == KV_OK && k < c->sources.at + c->sources.count; k++) {
-        if (by_name(c->present, k->name) != nullptr) continue;
+        char name[KV_NAME_BYTES_MAX + 1];
+        struct kv_keyspace wanted = *k;
+        const struct kv_keyspace *namesake = by_name(c->present, k->name);
+        bool is_unpaired = k->mode == KV_MODE_CP && !has_pair(&s->row.role, k->id);
+        if (is_unpaired && (keyspace_is_hidden(k) || is_paired(&s->row.role, namesake)))
+            wanted.name = hidden_name(RESTORE_OF_STANDBY, k->id, name);
+        else if (namesake != nullptr || keyspace_is_hidden(k)) continue;
         if (k->mode == KV_MODE_AP) s->row.role.ap_ms = 0;
-        err = s->ops->create(s, k);
+        err = s->ops->create(s, &wanted);
         has_created = true;
     }
     if (err == KV_OK && has_created) err = present_read(s, c);
@@ -163,8 +208,10 @@ static enum kv_err pairs_add(struct standby *s, const struct catalogs *c, bool *
     struct role *role = &s->row.role;
     for (const struct kv_keyspace *k = c->sources.at; k < c->sources.at + c->sources.count; k++) {
         if (k->mode != KV_MODE_CP || has_pair(role, k->id)) continue;
-        const struct kv_keyspace *made = by_name(c->present, k->name);
-        if (made == nullptr || !loader_fits(k, made) || role->pair_count > KV_KEYSPACES_MAX)
+        char name[KV_NAME_BYTES_MAX + 1];
+        const struct kv_keyspace *made = by_name(c->present, hidden_name(RESTORE_OF_STANDBY, k->id, name));
+        if (made == nullptr) made = by_name(c->present, k->name);
+        if (made == nullptr || !loader_fits(k, made) || role->pair_count == ARCHIVE_KEYSPACES_MAX)
             return archive_fail(s->replay.link, KV_CONDITION,
                                 "keyspace %.*s exists with another kind of partitioning, or other labels; next: drop "
                                 "it with --force",
@@ -173,6 +220,14 @@ static enum kv_err pairs_add(struct standby *s, const struct catalogs *c, bool *
         *has_changed = true;
     }
     return KV_OK;
+}
+
+/* Adds a target that takes only this cluster's keys. */
+static enum kv_err own_target_add(struct loader *l, const struct role_pair *pair, const struct kv_keyspace *present)
+{
+    struct kv_keyspace source = *present;
+    source.id = pair->source;
+    return loader_add_target(l, &source, present);
 }
 
 static enum kv_err targets_add(struct standby *s, const struct catalogs *c)
@@ -184,6 +239,7 @@ static enum kv_err targets_add(struct standby *s, const struct catalogs *c)
         const struct kv_keyspace *present = by_id(c->present, p->id);
         if (loader_target(l, p->source) != nullptr) continue;
         if (present == nullptr) err = archive_fail(l->link, KV_BUSY, "a keyspace of the standby has just been dropped");
+        else if (by_id(c->sources, p->source) == nullptr) err = own_target_add(l, p, present);
         else err = loader_add_target(l, by_id(c->sources, p->source), present);
     }
     return err;
@@ -214,6 +270,67 @@ free:
     return err;
 }
 
+/* Returns the keyspace here whose name belongs to the pair's storage by now, provided that its rows are whole. */
+static const struct kv_keyspace *replaced_by(const struct catalogs *c, const struct role_pair *p)
+{
+    const struct kv_keyspace *source = by_id(c->sources, p->source);
+    if (source == nullptr || !keyspace_is_hidden(by_id(c->present, p->id))) return nullptr;
+    return p->is_hidden || p->is_staged ? nullptr : by_name(c->present, source->name);
+}
+
+static enum kv_err names_exchange(struct standby *s, const struct catalogs *c)
+{
+    const struct role *role = &s->row.role;
+    struct staging staging = {.link = s->replay.link, .is_of_standby = true};
+    struct restore_record forgotten;
+    enum kv_err err = KV_OK;
+    for (const struct role_pair *p = role->pairs; err == KV_OK && p < role->pairs + role->pair_count; p++) {
+        const struct kv_keyspace *old = replaced_by(c, p);
+        if (old != nullptr)
+            err = staging_add(
+                &staging, &(struct staging_order){old, p->id, RESTORE_KEEPS, kv_keyspace_budget(old), old->eviction});
+    }
+    if (err == KV_OK && staging.parts.size > 0) {
+        err = staging_begin(&staging, (void *)staging.parts.data,
+                            (uint32_t)(staging.parts.size / sizeof(struct restore_part)), 0);
+        if (err == KV_OK) err = role_write(staging.link, &s->row, kv_str(""));
+        if (err == KV_OK) err = staging_commit(&staging);
+        if (err == KV_OK)
+            err = restore_call(staging.link, "FORGET", &(struct restore_record){.id = staging.record.id},
+                               &staging.arena, &forgotten);
+    }
+    staging_close(&staging);
+    return err;
+}
+
+enum kv_err mirror_names(struct standby *s)
+{
+    struct catalogs c = {};
+    enum kv_err err = catalogs_read(s, &c);
+    if (err == KV_OK) err = names_exchange(s, &c);
+    kv_arena_free(&c.arena);
+    return err;
+}
+
+enum kv_err mirror_drop_hidden(struct standby *s)
+{
+    struct catalogs c = {};
+    enum kv_err err = present_read(s, &c);
+    for (uint32_t i = 0; err == KV_OK && i < c.present.count; i++)
+        if (keyspace_is_hidden(&c.present.at[i])) err = s->ops->drop(s, &c.present.at[i]);
+    kv_arena_free(&c.arena);
+    return err;
+}
+
+bool mirror_is_named(struct standby *s, const struct role_pair *pair)
+{
+    struct catalogs c = {};
+    bool is_named = replay_keyspaces(&s->replay, &c.arena, &c.sources.at, &c.sources.count) != KV_OK ||
+                    by_id(c.sources, pair->source) != nullptr;
+    kv_arena_free(&c.arena);
+    return is_named;
+}
+
 enum kv_err mirror_settings(struct standby *s)
 {
     struct catalogs c = {};
@@ -238,10 +355,7 @@ enum kv_err mirror_own_targets(struct standby *s)
     enum kv_err err = present_read(s, &c);
     for (const struct role_pair *p = role->pairs; err == KV_OK && p < role->pairs + role->pair_count; p++) {
         const struct kv_keyspace *present = by_id(c.present, p->id);
-        if (present == nullptr) continue;
-        struct kv_keyspace source = *present;
-        source.id = p->source;
-        err = loader_add_target(&s->replay.loader, &source, present);
+        if (present != nullptr) err = own_target_add(&s->replay.loader, p, present);
     }
     kv_arena_free(&c.arena);
     return err;

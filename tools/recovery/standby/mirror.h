@@ -7,6 +7,11 @@
 /* Drops and creates keyspaces, and makes the CP ones the loader's targets. *needs_base: one must be made anew although
  * the source has it, so nothing more is done until the position is cleared. */
 enum kv_err mirror_keyspaces(struct standby *s, bool *needs_base);
+/* Follows the source's restores: gives each name to the storage that has it there, once that is whole here. */
+enum kv_err mirror_names(struct standby *s);
+enum kv_err
+mirror_drop_hidden(struct standby *s); /* A promoted cluster has no use for the source's hidden keyspaces. */
+bool mirror_is_named(struct standby *s, const struct role_pair *pair); /* Its source is no hidden keyspace. */
 /* Does the part that concerns numbers and settings. */
 enum kv_err mirror_settings(struct standby *s);
 /* Replaces the loader's targets by the paired keyspaces, without the archive. They then take only this cluster's keys,

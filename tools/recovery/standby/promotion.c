@@ -7,7 +7,6 @@
 #include "tools/recovery/archive/archiver.h"
 #include "tools/recovery/standby/handover.h"
 #include "tools/recovery/standby/mirror.h"
-#include "tools/recovery/standby/rewind.h"
 #include "tools/recovery/standby/stage.h"
 
 enum { POLL_MS = 50, REQUEST_MS = 20000, ABSENCE_MS = 5000, RENEW_MS = 5000 };
@@ -173,7 +172,7 @@ static enum kv_err switchover_check(struct standby *s)
     enum kv_err err = KV_OK;
     for (const struct role_pair *p = role->pairs; p < role->pairs + role->pair_count; p++) {
         if (p->is_behind) err = archive_fail(l, KV_UNAVAILABLE, "a keyspace does not answer; next: kvctl doctor");
-        if (p->is_hidden || p->is_stale || replay_has_hold(&s->replay, p->source))
+        if ((p->is_hidden || p->is_stale || replay_has_hold(&s->replay, p->source)) && mirror_is_named(s, p))
             err = archive_fail(l, KV_CONDITION, "a keyspace of the primary is unavailable, or is being restored");
     }
     return err;
@@ -261,6 +260,8 @@ static enum kv_err decide(struct standby *s, const struct promotion *p)
     role->state = ROLE_SETTLING;
     enum kv_err err = role_write(l, &s->row, kv_str(""));
     if (err == KV_OK) err = stage_adopt_copy(s);
+    if (err == KV_OK) err = mirror_names(s);
+    if (err == KV_OK) err = mirror_drop_hidden(s);
     if (err == KV_OK) err = complete(s);
     if (err != KV_OK) return err;
     role->state = ROLE_RELEASING;
@@ -303,10 +304,11 @@ static enum kv_err finish(struct standby *s, struct promotion *p)
     enum kv_err err = s->ops->spread_role(s);
     if (err == KV_OK) err = release(s);
     if (err == KV_OK && !role->is_whole) err = complete(s); /* The promotion was decided below feature level 6. */
-    bool rewinds = false;
-    for (uint32_t i = 0; i < role->pair_count; i++) rewinds |= rewind_is_due(&role->pairs[i]);
-    if (err == KV_OK && rewinds) err = rewind_run(s, p);
-    if (err == KV_OK && rewinds) err = release(s);
+    for (uint32_t i = role->pair_count; err == KV_OK && i-- > 0;) {
+        if (!role->pairs[i].is_hidden || role->pairs[i].is_staged) continue;
+        if (p->tell_closed != nullptr) p->tell_closed(s, role->pairs[i].id);
+        role->pairs[i] = role->pairs[--role->pair_count];
+    }
     if (err != KV_OK) return explain(l, err, "the promotion is decided, but not finished", "; next: run it again");
     p->held_count = role->pair_count;
     if (p->held_count == 0) stage_put_removal(&changes);

@@ -19,9 +19,8 @@ struct promotion {
     uint32_t wait_ms; /* for the primary's offer; 0: SWITCHOVER_WAIT_MS */
     /* Optional. A switchover calls it before it asks the primary. */
     enum kv_err (*prepare)(struct standby *s);
-    /* Optional. It is called for each keyspace that has only parts of its rows (rewind.h), with the moment that is
-     * to be loaded. With 0, the keyspace stays closed, and the link's `why` has the cause of a failure, if any. */
-    void (*tell_rewind)(struct standby *s, const struct kv_keyspace *present, uint64_t moment_ms);
+    /* Optional. It is called for each keyspace that has only parts of its rows, and so stays closed. */
+    void (*tell_closed)(struct standby *s, uint32_t keyspace);
     /* out */
     bool was_primary;                 /* The cluster took writes already. */
     bool had_own_keys;                /* The cluster was a read-only primary. */

@@ -264,7 +264,8 @@ static enum kv_err advance(struct standby *s, uint64_t moment_ms, bool is_first)
     if (err == KV_OK && role->is_whole) err = changes_load(s);
     if (err == KV_OK) err = stage_commit(s);
     s->has_begun = err == KV_OK;
-    return err == KV_OK ? stage_apply(s) : err;
+    if (err == KV_OK) err = stage_apply(s);
+    return err == KV_OK ? mirror_names(s) : err;
 }
 
 /* Whether the archive has moved on without this replay: to a later generation, or past a chunk that is gone. */

@@ -11,7 +11,7 @@
  * A standby stays on its timeline, since another one may lack its keys. After an error, close it and open it again.
  *
  *   standby.c   chooses bases and moments        stage.h       shows a moment whole, and copies the source's catalog
- *   mirror.h    keeps the keyspaces alike        promotion.h   ends a standby, with rewind.h
+ *   mirror.h    keeps the keyspaces alike        promotion.h   ends a standby
  *   pairing.h   asks and fences the primary */
 struct standby;
 

@@ -59,7 +59,6 @@ static void cluster_list(const struct worker *w, struct kv_buf *facts)
     status_keyspaces(w, (struct status_groups){0}, &all);
     for (const struct status_keyspace *k = all.at; k < all.at + all.count; k++) {
         struct fact fact = {.kind = FACT_KEYSPACE, .state = k->partitions, .keyspace = keyspaces_named(w, k->name)->id};
-        if (keyspaces_is_hidden(w, fact.keyspace)) continue;
         (void)snprintf(fact.event.topic, sizeof fact.event.topic, "keyspace %" PRIx64, kv_hash64(k->name, 0));
         (void)snprintf(fact.event.text, sizeof fact.event.text, "keyspace %.*s", (int)k->name.size,
                        (const char *)k->name.data);

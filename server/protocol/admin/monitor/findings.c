@@ -549,7 +549,7 @@ static void check_budgets(const struct examination *e)
 static void check_crossing(const struct examination *e)
 {
     uint64_t rate = monitor_crossing_rate(e->w);
-    if (rate == 0 || coordinator_is_on_all_nodes(e->w, KV_KEYSPACE_DEFAULT)) return;
+    if (rate == 0 || coordinator_is_on_all_nodes(e->w, keyspaces_default(e->w)->id)) return;
     struct finding f = finding_of(FINDING_TRANSACTIONS_CROSS, "node", e->status->node);
     finding_append(f.text,
                    "node %u runs %" PRIu64 " transactions a second that span partitions, each at about four times "

@@ -233,7 +233,7 @@ static void tally_name(struct tally *t, const struct worker *w, uint32_t keyspac
 {
     const struct kv_keyspace *k = keyspaces_find(w, keyspace);
     struct kv_slice name = k != NULL ? k->name : kv_str("the catalog");
-    t->needs_cluster = t->needs_cluster || k == NULL || keyspace == KV_KEYSPACE_DEFAULT;
+    t->needs_cluster = t->needs_cluster || k == NULL || kv_keyspace_is_default(k);
     uint32_t restore = hidden_name_restore(name);
     bool is_named = t->keyspaces > 0 && (t->last_keyspace == keyspace || (restore != 0 && t->last_restore == restore));
     if (is_named) return;

@@ -89,9 +89,8 @@ function begin(id, onChanged) {
 
 /** Says why the keyspace has no feed, or how to give it one.
  * @param {import('./common.js').Keyspace} keyspace @param {boolean} isReadOnly */
-function feedAdvice({name, mode, restore}, isReadOnly) {
+function feedAdvice({name, mode}, isReadOnly) {
   if (mode === 'ap') return ['An AP keyspace has no change feed.'];
-  if (restore) return ['A keyspace of a restore has no change feed.'];
   if (isReadOnly) return ['Change feeds begin to run when this cluster takes writes.'];
   return ['This keyspace has no change feed: ', html('code', '', `kvctl keyspace alter ${name} --feed 1h`)];
 }

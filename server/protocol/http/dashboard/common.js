@@ -2,8 +2,7 @@
 
 /**
  * @typedef {{id: number, host: string, http: number, zone: string, state: string, roles: string}} NodeInfo
- * @typedef {{id: number, name: string, kind: string, mode: string, conflict?: string, feed: boolean,
- *     restore?: number}} Keyspace  A hidden keyspace has the id of the restore that created it.
+ * @typedef {{id: number, name: string, kind: string, mode: string, conflict?: string, feed: boolean}} Keyspace
  * @typedef {{id: number, keyspace: number, leader: number, nodes: number[], health: string,
  *     obstacle?: string}} Partition
  * @typedef {{name?: string, start: string, may_monitor: boolean, may_read_all: boolean, may_see_hot_keys: boolean}} User

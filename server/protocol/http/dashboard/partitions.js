@@ -120,13 +120,11 @@ export function drawPartitions(snapshot) {
     return cell;
   }
 
-  const hiddenLast = cluster.keyspaces.toSorted((a, b) => (a.restore ?? 0) - (b.restore ?? 0));
-  find('#partitions').replaceChildren(...[...hiddenLast, CATALOG].flatMap((keyspace) => {
+  find('#partitions').replaceChildren(...[...cluster.keyspaces, CATALOG].flatMap((keyspace) => {
     const partitions = cluster.partitions.filter((partition) => partition.keyspace === keyspace.id);
     const isDense = partitions.length >= DENSE_FROM_CELLS, hasLeaders = keyspace.mode !== 'ap';
     const facts = keyspace === CATALOG ? ['nodes, keyspaces, users and jobs']
-      : [keyspace.restore && `hidden keys of restore ${keyspace.restore}`, keyspace.mode.toUpperCase(),
-        keyspace.conflict, keyspace.kind];
+      : [keyspace.mode.toUpperCase(), keyspace.conflict, keyspace.kind];
     const [budget] = budgetsOf(snapshot, keyspace.id);
     if (keyspace !== CATALOG && cluster.user.may_monitor) {
       facts.push(total(partitions.map(({id}) => figures.get(id)?.keys), keyCount, 'keys'),

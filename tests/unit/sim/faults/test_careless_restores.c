@@ -3,13 +3,20 @@
  *
  * (1) Both keyspaces hold exactly the backup if the restore has succeeded, and otherwise every acknowledged write.
  * (2) An undo brings back every write that was acknowledged before the swap.
- * (3) The keyspaces take writes, and no hidden keyspace outlasts its restore. */
+ * (3) The keyspaces take writes, and no hidden keyspace outlasts its restore.
+ * (4) During a swap, every node counts the old keys or the new ones, or refuses. Replaced storage serves nothing.
+ * (5) Every write has a higher version than all earlier ones of its key, and a restored value has a new version.
+ * (6) A consumer of the change feed has the same keys, and sees each restored key once. */
 #include <stdio.h>
 
 #include "client/base/hash.h"
+#include "client/wire/feed.h"
+#include "server/backup/restore/swap_impl.h"
 #include "server/cluster/ownership.h"
+#include "server/core/feature.h"
 #include "server/protocol/http/exchange.h"
 #include "tests/unit/sim/commands.h"
+#include "tools/recovery/archive/loader.h"
 #include "tools/recovery/restore/client.h"
 
 enum { STEPS = 10, KEYS = 12, SPACES = 2, LONG_BYTES = 70000, RESTORES = 4 * STEPS };
@@ -33,6 +40,13 @@ static struct {
     struct kv_arena arena;
     struct process reader;
     struct content live, replaced[RESTORES]; /* the latter by the id of the restore */
+    struct kv_version highest[SPACES][KEYS]; /* that any client has seen */
+    struct consumer {
+        struct kv_buf cursor;
+        uint32_t values[KEYS]; /* UINT32_MAX for a hash, whose event has no value */
+        struct kv_version versions[KEYS];
+        uint32_t puts, unread; /* The latter counts the writes since the consumer last read. */
+    } consumers[SPACES];
 } world;
 
 static uint64_t draw(uint64_t n)
@@ -109,21 +123,114 @@ static uint32_t key_read(uint32_t keyspace, uint32_t key)
 }
 
 /* Returns whether the write was acknowledged. */
-static bool client_write(struct content *into)
+static bool client_write_to(const uint32_t ids[SPACES], struct content *into)
 {
     uint32_t space = (uint32_t)draw(SPACES), key = (uint32_t)draw(KEYS);
-    key_write(keyspace_of(space).id, key, ++world.last_value);
+    key_write(ids[space], key, ++world.last_value);
     ck_assert(!is_refusal() || last.applied != KV_APPLIED_MAYBE);
-    if (!is_refusal()) into->values[space][key] = world.last_value;
-    return !is_refusal();
+    if (is_refusal()) return false;
+    into->values[space][key] = world.last_value;
+    ck_assert(kv_version_cmp(last.version, world.highest[space][key]) > 0); /* (5) */
+    world.highest[space][key] = last.version;
+    world.consumers[space].unread++;
+    return true;
 }
 
-static void live_check(void)
+static bool client_write(struct content *into)
+{
+    return client_write_to((const uint32_t[]){keyspace_of(0).id, keyspace_of(1).id}, into);
+}
+
+static uint32_t count_of(const struct content *c, uint32_t space)
+{
+    uint32_t count = 0;
+    for (uint32_t key = 0; key < KEYS; key++) count += c->values[space][key] != 0;
+    return count;
+}
+
+/* (4) */
+static void counts_check(const struct content *coming)
+{
+    uint32_t space = (uint32_t)draw(SPACES), node = 1 + (uint32_t)draw(world.nodes);
+    if (!cluster_up(cluster, node)) return;
+    defaults.keyspace = keyspaces_named(cluster_worker(cluster, node), kv_str(names[space]))->id;
+    uint32_t count = (uint32_t)strtoul(ask(node, "DBSIZE") + 1, nullptr, 10);
+    ck_assert(is_refusal() || count == count_of(&world.live, space) || count == count_of(coming, space));
+}
+
+/* ---- the change feed ---- */
+
+static void event_take(struct consumer *c, const struct kv_keyspace *k, const struct kv_event *e)
+{
+    for (uint32_t key = 0; key < KEYS; key++) {
+        char name[8];
+        struct kv_key encoded;
+        struct kv_key_rule rule = {.keyspace = kv_key_keyspace(e->range.from), .kind = k->kind};
+        (void)snprintf(name, sizeof name, "k%u", key);
+        ck_assert_int_eq(kv_key_encode(&rule, kv_str(name), &encoded), KV_OK);
+        if (e->type == KV_EVENT_FLUSH && kv_range_has(e->range, kv_key_slice(&encoded))) c->values[key] = 0;
+        if (e->type != KV_EVENT_PUT || !kv_slice_eq(e->key, kv_str(name))) continue;
+        ck_assert(e->has_value == (key % 3 != 2) && kv_version_cmp(e->version, c->versions[key]) >= 0);
+        c->values[key] = e->has_value ? (uint32_t)strtoul((const char *)e->value.data + 1, nullptr, 10) : UINT32_MAX;
+        c->versions[key] = e->version;
+        c->puts++;
+    }
+}
+
+/* Reads the feed to its end, and returns the number of puts. */
+static uint32_t feed_consume(uint32_t space)
+{
+    struct consumer *c = &world.consumers[space];
+    struct kv_keyspace k = keyspace_of(space);
+    defaults.keyspace = k.id;
+    c->puts = c->unread = 0;
+    for (uint32_t polls = 0, has_caught_up = 0; !has_caught_up; polls++) {
+        ck_assert_uint_lt(polls, 100);
+        ask_args(contact(), KV_OP_KVWATCH,
+                 (struct kv_slice[]){kv_buf_slice(&c->cursor), kv_str(""), kv_str("2000"), kv_str("2")}, 4);
+        ck_assert_msg(last.err == KV_OK, "%s", last.text.data);
+        struct kv_slice rest = kv_buf_slice(&last.text);
+        struct resp_value all, cursor, flag, v;
+        ck_assert(resp_next(&rest, SIZE_MAX, &all) == KV_OK && resp_next(&rest, SIZE_MAX, &cursor) == KV_OK &&
+                  resp_next(&rest, SIZE_MAX, &flag) == KV_OK);
+        for (int64_t i = 2; i < all.number; i++) {
+            struct kv_event e;
+            ck_assert_int_eq(resp_next(&rest, SIZE_MAX, &v), KV_OK);
+            if (v.type != RESP_BULK) continue;
+            ck_assert(kv_event_decode(v.text, k.kind, &e));
+            event_take(c, &k, &e);
+        }
+        has_caught_up = flag.number != 0;
+        kv_buf_clear(&c->cursor);
+        kv_buf_append_slice(&c->cursor, cursor.text);
+    }
+    return c->puts;
+}
+
+/* (6) */
+static void consumers_check(void)
+{
+    for (uint32_t space = 0; space < SPACES; space++) {
+        (void)feed_consume(space);
+        for (uint32_t key = 0; key < KEYS; key++) {
+            uint32_t value = world.live.values[space][key];
+            ck_assert_uint_eq(world.consumers[space].values[key], value != 0 && key % 3 == 2 ? UINT32_MAX : value);
+        }
+    }
+}
+
+static void keys_check(void)
 {
     for (uint32_t space = 0; space < SPACES; space++)
         for (uint32_t key = 0; key < KEYS; key++)
             ck_assert_uint_eq(key_read(keyspace_of(space).id, key), world.live.values[space][key]);
     ck_assert_msg(client_write(&world.live), "%s", last.text.data);
+}
+
+static void live_check(void)
+{
+    keys_check();
+    consumers_check();
 }
 
 /* ---- restores ---- */
@@ -202,34 +309,57 @@ static void node_restart(void)
     settle();
 }
 
-/* Lets the restore end, with one mishap in a drawn phase. `result` is what it brings. */
-static void swap_follow(uint32_t id, const struct content *result)
+static const enum restore_phase phases[] = {RESTORE_PREPARING, RESTORE_RETIRING, RESTORE_OPENING};
+
+static void replaced_check(const uint32_t old_ids[SPACES], const struct content *result, bool is_undo)
 {
-    enum restore_phase phase = (enum restore_phase)(RESTORE_CLOSING + draw(5));
+    for (uint32_t space = 0; space < SPACES; space++) {
+        RUN_UNTIL(keyspace_of(space).id != old_ids[space])
+        ck_assert_uint_eq(key_read(old_ids[space], 0), UINT32_MAX); /* (4) */
+        key_write(old_ids[space], 0, 1);
+        ck_assert(is_refusal());
+        for (uint32_t key = 0; !is_undo && key < KEYS; key++) {
+            if (key_read(keyspace_of(space).id, key) == 0) continue;
+            ck_assert(kv_version_cmp(last.version, world.highest[space][key]) > 0); /* (5) */
+            world.highest[space][key] = last.version;
+        }
+    }
+    world.live = *result;
+}
+
+/* Lets the restore end, with mishaps in drawn phases. `result` is what it brings. */
+static void swap_follow(uint32_t id, const uint32_t old_ids[SPACES], const struct content *result, bool is_undo)
+{
+    enum restore_phase phase = phases[draw(3)];
     uint64_t mishap = draw(4);
     ck_assert(id < RESTORES);
     struct outcome now;
     for (uint32_t i = 0; (now = outcome_of(id)).phase != RESTORE_ENDED; i++) {
         ck_assert_msg(i < 20000, "restore %u never ends", id);
         if (now.phase == RESTORE_LOADING) run_ms(500);
-        if (now.phase == RESTORE_CLOSING) (void)client_write(&world.live);
-        if (now.phase < phase || mishap >= 2) continue;
-        run_ms(draw(20));
+        if (now.phase != RESTORE_OPENING) (void)client_write_to(old_ids, &world.live);
+        if (draw(4) == 0) counts_check(result);
+        if (now.phase != phase || mishap >= 2) continue;
+        run_ms(draw(6));
         if (mishap == 0) node_restart();
         else (void)verb_send("CANCEL", id);
-        phase = (enum restore_phase)(RESTORE_CLOSING + draw(5));
+        phase = phases[draw(3)];
         mishap = draw(6);
     }
     if (now.is_cancelled) return;
     world.replaced[id] = world.live;
-    world.live = *result;
+    replaced_check(old_ids, result, is_undo);
+    for (uint32_t space = 0; space < SPACES; space++) {
+        uint32_t wanted = world.consumers[space].unread + count_of(result, space);
+        ck_assert_uint_eq(feed_consume(space), wanted); /* (6) */
+    }
 }
 
 static void restore_run(void)
 {
     struct process p, rival;
     struct content backup = backup_make(), other = backup_make();
-    uint32_t sources[SPACES], rival_sources[SPACES];
+    uint32_t sources[SPACES], rival_sources[SPACES], old_ids[SPACES] = {keyspace_of(0).id, keyspace_of(1).id};
     bool is_overtaken = draw(4) == 0;
     process_init(&p);
     process_init(&rival);
@@ -243,7 +373,7 @@ static void restore_run(void)
     ck_assert_msg(err == KV_OK || p.is_killed, "%s", p.link.why);
     process_end(&rival);
     process_end(&p);
-    if (id != 0) swap_follow(id, &backup);
+    if (id != 0) swap_follow(id, old_ids, &backup, false);
 }
 
 static void undo_run(uint32_t id)
@@ -253,13 +383,14 @@ static void undo_run(uint32_t id)
     struct restore_list list;
     ck_assert_int_eq(restores_read(&world.reader.link, &arena, &list), KV_OK);
     const struct restore_record *r = restore_list_find(&list, id);
+    const uint32_t old_ids[SPACES] = {keyspace_of(0).id, keyspace_of(1).id};
     process_init(&p);
     enum kv_err err = r != nullptr ? staging_undo(&p.staging, r) : KV_NOT_FOUND;
     ck_assert_msg((err == KV_OK) == (r != nullptr && restore_has_succeeded(r) && r->undone_by == 0), "%s", p.link.why);
     uint32_t own = p.staging.record.id;
     process_end(&p);
     kv_arena_free(&arena);
-    if (err == KV_OK) swap_follow(own, &world.replaced[id]);
+    if (err == KV_OK) swap_follow(own, old_ids, &world.replaced[id], true);
 }
 
 static uint32_t last_restore(void)
@@ -282,6 +413,8 @@ static uint32_t hidden_count(void)
 
 /* ---- tests ---- */
 
+static void (*tune)(void *context, struct config *c);
+
 static void world_begin(uint64_t seed, uint32_t nodes, uint32_t partitions)
 {
     static struct kv_slice split;
@@ -289,7 +422,7 @@ static void world_begin(uint64_t seed, uint32_t nodes, uint32_t partitions)
     world.random = seed;
     world.nodes = nodes;
     split = kv_str("k5");
-    start((struct cluster_options){.nodes = nodes, .replicas = 3, .partitions = partitions});
+    start((struct cluster_options){.nodes = nodes, .replicas = 3, .partitions = partitions, .tune = tune});
     define_keyspace(
         KV_OP_KSCREATE,
         &(struct kv_keyspace){.name = kv_str(names[1]), .kind = KV_KEY_RANGE, .splits = &split, .split_count = 1});
@@ -301,6 +434,14 @@ static void world_begin(uint64_t seed, uint32_t nodes, uint32_t partitions)
     cluster_client_identity(cluster, &o.identity);
     ck_assert_int_eq(kv_client_create(&o, &world.client), KV_OK);
     process_init(&world.reader);
+    for (uint32_t space = 0; space < SPACES; space++) {
+        struct kv_keyspace k = keyspace_of(space);
+        k.feed_ms = 3600000;
+        k.alters_feed = true;
+        define_keyspace(KV_OP_KSALTER, &k);
+        run_ms(500);
+        (void)feed_consume(space);
+    }
     for (uint32_t i = 0; i < 3 * KEYS; i++) ck_assert(client_write(&world.live));
 }
 
@@ -313,6 +454,7 @@ static void world_end(void)
 {
     kv_client_close(world.client, client_closed, nullptr);
     RUN_UNTIL(world.client == nullptr)
+    for (uint32_t space = 0; space < SPACES; space++) kv_buf_free(&world.consumers[space].cursor);
     kv_arena_free(&world.arena);
     finish();
 }
@@ -345,7 +487,7 @@ static enum kv_err keyspace_drop(uint32_t id, const char *option)
     return last.err;
 }
 
-START_TEST(a_swap_that_turns_back_without_its_saved_copy_stays_closed)
+START_TEST(a_swap_that_loses_its_source_leaves_the_keys)
 {
     uint32_t sources[SPACES];
     struct process p;
@@ -353,17 +495,11 @@ START_TEST(a_swap_that_turns_back_without_its_saved_copy_stays_closed)
     struct content backup = backup_make();
     process_init(&p);
     ck_assert(hidden_load(&p, &backup, sources) == KV_OK && commit(&p, sources, RESTORE_KEEPS) == KV_OK);
-    uint32_t id = p.staging.record.id, saved = p.staging.record.parts[0].saved;
+    ck_assert_int_eq(keyspace_drop(sources[1], "JOB"), KV_CONDITION);
+    ck_assert_int_eq(keyspace_drop(sources[1], "FORCE"), KV_OK);
+    ck_assert_int_eq(staging_await(&p.staging), KV_CONDITION);
     process_end(&p);
-    while (outcome_of(id).phase < RESTORE_CLEARING) run_ms(1);
-    ck_assert_int_eq(keyspace_drop(saved, "JOB"), KV_CONDITION);
-    ck_assert_int_eq(keyspace_drop(saved, "FORCE"), KV_OK);
-    ck_assert_int_eq(verb_send("CANCEL", id), KV_OK);
-    while (outcome_of(id).phase != RESTORE_ENDED) run_ms(100);
-    for (uint32_t key = 0; key < KEYS; key++) {
-        ck_assert_uint_eq(key_read(keyspace_of(0).id, key), UINT32_MAX);
-        ck_assert_uint_eq(key_read(keyspace_of(1).id, key), world.live.values[1][key]);
-    }
+    live_check();
     world_end();
 }
 END_TEST
@@ -376,22 +512,117 @@ static uint32_t ready_count(void)
 }
 
 /* Some of the five nodes have no replica of a given partition. */
-START_TEST(no_node_is_ready_while_a_swap_refuses_commands)
+START_TEST(a_swap_of_many_partitions_is_brief_and_the_nodes_stay_ready)
 {
     uint32_t sources[SPACES];
     struct process p;
-    world_begin(3, 5, 1);
+    world_begin(3, 5, 32);
     struct content backup = backup_make();
     process_init(&p);
     ck_assert(hidden_load(&p, &backup, sources) == KV_OK && commit(&p, sources, RESTORE_KEEPS) == KV_OK);
     uint32_t id = p.staging.record.id;
     process_end(&p);
-    while (outcome_of(id).phase < RESTORE_SAVING) run_ms(1);
-    ck_assert_uint_eq(ready_count(), world.nodes);
-    RUN_UNTIL(ready_count() == 0)
-    ck_assert_uint_eq(key_read(keyspace_of(0).id, 0), UINT32_MAX);
-    while (outcome_of(id).phase != RESTORE_ENDED) run_ms(100);
+    while (outcome_of(id).phase == RESTORE_PREPARING) ck_assert_uint_eq(ready_count(), world.nodes);
+    uint64_t closed_ns = sim_now_ns(sim);
+    while (outcome_of(id).phase != RESTORE_ENDED) ck_assert_uint_eq(ready_count(), world.nodes);
+    ck_assert_uint_lt(sim_now_ns(sim) - closed_ns, KV_MS(50));
+    world.live = backup;
+    live_check();
+    world_end();
+}
+END_TEST
+
+/* The first storage of `default` is deleted, and no node founds it again. */
+START_TEST(the_cluster_restarts_after_default_was_replaced)
+{
+    uint32_t sources[SPACES];
+    struct process p;
+    world_begin(3, 3, 2);
+    struct content backup = backup_make();
+    process_init(&p);
+    ck_assert(hidden_load(&p, &backup, sources) == KV_OK && commit(&p, sources, RESTORE_DISCARDS) == KV_OK &&
+              staging_await(&p.staging) == KV_OK);
+    process_end(&p);
+    world.live = backup;
+    consumers_check();
+    ck_assert_int_eq(verb_send("FORGET", last_restore()), KV_OK);
+    RUN_UNTIL(hidden_count() == 0)
+    run_ms(_i == 0 ? 0 : 10000);
+    for (uint32_t node = 1; node <= world.nodes; node++) cluster_crash(cluster, node, SIM_KILL);
+    for (uint32_t node = 1; node <= world.nodes; node++) ck_assert(cluster_start(cluster, node));
     RUN_UNTIL(ready_count() == world.nodes)
+    live_check();
+    run_ms(10000);
+    for (uint32_t node = 1; node <= world.nodes; node++)
+        ck_assert(worker_group(cluster_worker(cluster, node), 1) == nullptr);
+    world_end();
+}
+END_TEST
+
+static void stay_unfinalized(void *, struct config *c)
+{
+    c->cluster_feature_level = FEATURE_LEVEL_OLDEST;
+}
+
+/* Takes the steps of a coordinator of 0.5.0 that has emptied `default`, and has kept its keys in `saved`. */
+static void old_swap_begin(struct process *p, uint32_t saved)
+{
+    struct loader loader = {.link = &p->link, .patience_ms = 10000};
+    struct kv_keyspace target = keyspace_of(0);
+    struct restore_part part = {.name = target.name, .target = target.id, .saved = saved};
+    struct restore_record asked = {.id = p->staging.record.id, .parts = &part, .part_count = 1},
+                          *r = &p->staging.record;
+    ck_assert_int_eq(loader_open(&loader), KV_OK);
+    asked.token = loader.token;
+    for (uint32_t node = 1; node <= world.nodes; node++) {
+        struct swap *swap = cluster_worker(cluster, node)->swap;
+        if (swap != nullptr) swap->due_ns = sim_now_ns(sim) + KV_SECONDS(3600);
+    }
+    ck_assert_msg(restore_call(&p->link, "COMMIT", &asked, &world.arena, r) == KV_OK, "%s", p->link.why);
+    while (r->phase != RESTORE_MOVING) {
+        asked = (struct restore_record){.id = r->id, .step = r->step, .phase = r->phase + 1};
+        ck_assert_int_eq(restore_call(&p->link, "STEP", &asked, &world.arena, r), KV_OK);
+    }
+    ck_assert(loader_add_target(&loader, &target, &target) == KV_OK &&
+              loader_announce(&loader, HOLD_LOADING) == KV_OK && loader_clear(&loader, loader.targets) == KV_OK &&
+              loader_flush(&loader) == KV_OK);
+    loader_close(&loader);
+    for (uint32_t node = 1; node <= world.nodes; node++)
+        if (cluster_worker(cluster, node)->swap != nullptr) cluster_worker(cluster, node)->swap->due_ns = 0;
+}
+
+START_TEST(before_finalizing_only_empty_keyspaces_are_filled_and_old_swaps_turn_back)
+{
+    uint32_t sources[SPACES];
+    struct process p;
+    tune = stay_unfinalized;
+    world_begin(5, 3, 2);
+    struct content backup = backup_make();
+    process_init(&p);
+    ck_assert(hidden_load(&p, &backup, sources) == KV_OK && commit(&p, sources, RESTORE_KEEPS) == KV_CONDITION);
+    live_check();
+    for (uint32_t space = 0; space < SPACES; space++) {
+        defaults.keyspace = keyspace_of(space).id;
+        ck_assert_str_eq(ask(1, "FLUSHDB"), "+OK\r\n");
+    }
+    ck_assert_msg(commit(&p, sources, RESTORE_KEEPS) == KV_OK && staging_await(&p.staging) == KV_OK, "%s", p.link.why);
+    process_end(&p);
+    world.live = backup;
+    live_check();
+
+    process_init(&p);
+    ck_assert_int_eq(hidden_load(&p, &world.live, sources), KV_OK);
+    old_swap_begin(&p, sources[0]);
+    run_ms(1000);
+    ck_assert_ptr_nonnull(strstr(ask(1, "KVFINALIZE"), "is swapping"));
+    ck_assert_uint_eq(key_read(keyspace_of(0).id, 0), UINT32_MAX);
+    struct restore_record asked = {.id = p.staging.record.id};
+    ck_assert_int_eq(restore_call(&p.link, "CANCEL", &asked, &world.arena, &p.staging.record), KV_OK);
+    ck_assert_msg(staging_turn_back(&p.staging) == KV_OK && staging_await(&p.staging) == KV_CONDITION, "%s",
+                  p.link.why);
+    process_end(&p);
+    live_check();
+    RUN_UNTIL((ask(1, "KVFINALIZE"), last.err == KV_OK))
     world_end();
 }
 END_TEST
@@ -412,7 +643,7 @@ START_TEST(doctor_names_a_hidden_keyspace_by_its_restore)
     cluster_crash(cluster, 3, SIM_KILL);
     run_ms(15000);
     const char *findings = ask(1, "KVDOCTOR");
-    ck_assert_msg(strstr(findings, HIDDEN_PREFIX) == nullptr && strstr(findings, "keys of restore 1)") != nullptr, "%s",
+    ck_assert_msg(strstr(findings, HIDDEN_PREFIX) == nullptr && strstr(findings, "keys of restore 1") != nullptr, "%s",
                   findings);
     world_end();
 }
@@ -476,12 +707,12 @@ START_TEST(a_lost_partition_is_given_up_and_refilled)
                       staging_await(&p.staging) == KV_OK,
                   "%s", p.link.why);
     process_end(&p);
-    live_check();
+    keys_check();
     for (uint32_t i = 0; _i == 1 && i < 2; i++) ck_assert(cluster_start(cluster, lost[i]));
     run_ms(30000);
     for (uint32_t node = 1; node <= world.nodes; node++)
         ck_assert(!cluster_up(cluster, node) || worker_group(cluster_worker(cluster, node), id) == nullptr);
-    live_check();
+    keys_check();
     world_end();
 }
 END_TEST
@@ -493,8 +724,10 @@ int main(void)
     tcase_set_timeout(c, 120);
     tcase_add_loop_test(c, no_mistake_costs_an_acknowledged_write, 0, unit_sized(4, 24));
     tcase_add_loop_test(c, a_lost_partition_is_given_up_and_refilled, 0, 2);
-    tcase_add_test(c, a_swap_that_turns_back_without_its_saved_copy_stays_closed);
-    tcase_add_test(c, no_node_is_ready_while_a_swap_refuses_commands);
+    tcase_add_test(c, a_swap_that_loses_its_source_leaves_the_keys);
+    tcase_add_test(c, a_swap_of_many_partitions_is_brief_and_the_nodes_stay_ready);
+    tcase_add_loop_test(c, the_cluster_restarts_after_default_was_replaced, 0, 2);
+    tcase_add_test(c, before_finalizing_only_empty_keyspaces_are_filled_and_old_swaps_turn_back);
     tcase_add_test(c, doctor_names_a_hidden_keyspace_by_its_restore);
     suite_add_tcase(suite, c);
     return unit_finish(suite);

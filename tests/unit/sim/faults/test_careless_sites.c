@@ -17,6 +17,7 @@
 #include "client/base/text.h"
 #include "server/backup/archive/archive.h"
 #include "server/backup/restore/swap_impl.h"
+#include "server/backup/restore_plan.h"
 #include "server/protocol/admin/monitor/findings.h"
 #include "server/request/access/access.h"
 #include "tests/sim/workloads/archive_objects.h"
@@ -168,6 +169,30 @@ static enum kv_err settings_keep(struct standby *, const struct kv_keyspace *, c
     return KV_OK;
 }
 
+static enum kv_err keyspace_change(struct standby *s, enum kv_op op, struct kv_slice name, struct kv_slice argument)
+{
+    struct archive_call c = {.op = op, .args = {name, argument}, .arg_count = 2};
+    enum kv_err err = archive_call_run(s->replay.link, &c);
+    archive_call_free(&c);
+    return err;
+}
+
+static enum kv_err keyspace_create(struct standby *s, const struct kv_keyspace *source)
+{
+    struct kv_buf bytes = {};
+    struct kv_keyspace wanted = restore_definition(source, 1);
+    wanted.is_born_held = true;
+    kv_keyspace_encode(&wanted, &bytes);
+    enum kv_err err = keyspace_change(s, KV_OP_KSCREATE, wanted.name, kv_buf_slice(&bytes));
+    kv_buf_free(&bytes);
+    return err;
+}
+
+static enum kv_err keyspace_drop(struct standby *s, const struct kv_keyspace *present)
+{
+    return keyspace_change(s, KV_OP_KSDROP, present->name, kv_str("FORCE"));
+}
+
 static void process_main(void)
 {
     struct process *p = world.current;
@@ -178,12 +203,13 @@ static void process_main(void)
     p->start_ns = sim_now_ns(sim) + KV_MS(RESTART_MS);
 }
 
-/* Only `default` exists, so no keyspace is ever created or dropped. */
 static void process_start(struct process *p, struct site *s, void (*run)(struct process *p))
 {
     static const struct archive_store store = {
         .create = object_create, .put = object_put, .get = object_get, .remove = object_remove, .list = objects_list};
     static const struct standby_ops ops = {.require_empty = keys_refuse,
+                                           .create = keyspace_create,
+                                           .drop = keyspace_drop,
                                            .configure = settings_keep,
                                            .load_scripts = nothing_to_do,
                                            .complete = nothing_to_do,
@@ -938,7 +964,7 @@ static uint32_t restore_commit(struct archive_link *link)
     struct kv_keyspace target, source;
     cluster = world.primary->cluster;
     const struct worker *w = cluster_worker(cluster, 1);
-    ck_assert(kv_keyspace_copy(keyspaces_find(w, KV_KEYSPACE_DEFAULT), &s.arena, &target));
+    ck_assert(kv_keyspace_copy(keyspaces_default(w), &s.arena, &target));
     ck_assert_int_eq(staging_begin(&s, &(struct restore_part){.name = target.name}, 1, 0), KV_OK);
     ck_assert_msg(staging_create(&s, &target, &source) == KV_OK, "%s", link->why);
     WORLD_UNTIL(keyspaces_find(w, source.id) != nullptr)
@@ -975,9 +1001,10 @@ static enum restore_phase swap_run_to(enum restore_phase phase)
 {
     struct swap *swap = cluster_worker(cluster, 1)->swap;
     swap->due_ns = 0;
-    RUN_UNTIL(restore_phase() >= phase)
-    run_ms(draw(6));
-    for (uint32_t i = 0; i < 100; i++, run_ms(1)) swap->due_ns = UINT64_MAX;
+    RUN_UNTIL(restore_phase() == phase || restore_phase() == RESTORE_ENDED)
+    run_ms(draw(3));
+    swap->is_running = true; /* The coordinator then does nothing for the swap. */
+    run_ms(100);
     return restore_phase();
 }
 
@@ -994,43 +1021,37 @@ static uint32_t restored_count(struct site *s)
 }
 
 /* The primary is lost in each phase of a swap: with the archive intact, with the archive lost too, and while the swap
- * turns back. The promoted keyspace has all its keys from before the swap, or all restored ones if that was decided.
- * It may refuse commands only if the swap was changing its rows and the archive is lost. */
+ * turns back. The promoted keyspace has all its keys from before the swap, or all restored ones if that was decided. */
 START_TEST(a_promotion_in_a_swap_gives_a_whole_keyspace)
 {
-    enum { PHASES = RESTORE_ENDED - RESTORE_CLOSING };
+    static const enum restore_phase phases[] = {RESTORE_PREPARING, RESTORE_RETIRING, RESTORE_OPENING, RESTORE_ENDED};
     world_begin((uint64_t)_i);
     struct site *old = world.primary, *next = other(old);
     struct archive_link link = {.client = old->client, .turn = turn_world};
     bool loses_archive = _i % 3 == 1, cancels = _i % 3 == 2;
-    enum restore_phase phase = (enum restore_phase)(RESTORE_CLOSING + _i % PHASES);
     world_run(1000);
     uint32_t id = restore_commit(&link);
-    if (cancels && swap_run_to(phase < RESTORE_CLEARING ? phase : RESTORE_CLEARING) < RESTORE_OPENING) {
+    enum restore_phase phase = swap_run_to(phases[_i % 4]);
+    if (cancels && phase > RESTORE_ENDED) {
         struct kv_arena arena = {};
         struct restore_record r;
         ck_assert_int_eq(restore_call(&link, "CANCEL", &(struct restore_record){.id = id}, &arena, &r), KV_OK);
         kv_arena_free(&arena);
-    } else {
-        cancels = false;
     }
-    phase = swap_run_to(phase);
     uint32_t archived = world.write_count;
     world_run(3000);
-    if (phase > RESTORE_CLOSING && phase < RESTORE_OPENING)
-        ck_assert_int_eq(promote(next, PROMOTION_SWITCHOVER, 0), KV_CONDITION);
     processes_end();
     world.is_archive_lost = loses_archive;
     promote_twice(next, PROMOTION_FORCED);
-    if (loses_archive && (phase == RESTORE_CLEARING || phase == RESTORE_MOVING)) {
-        ck_assert_uint_eq(restored_count(next), UINT32_MAX);
-    } else {
-        bool is_restored = phase >= RESTORE_OPENING && !cancels;
-        ck_assert_uint_eq(restored_count(next), is_restored ? RESTORED_KEYS : 0);
-        if (!is_restored) writes_check(next, nullptr, archived);
-        world.is_quiet = false;
-        WORLD_UNTIL(next->written_ns != 0)
-    }
+    bool is_restored = phase == RESTORE_OPENING || phase == RESTORE_ENDED;
+    ck_assert_uint_eq(restored_count(next), is_restored ? RESTORED_KEYS : 0);
+    if (!is_restored) writes_check(next, nullptr, archived);
+    world.is_quiet = false;
+    WORLD_UNTIL(next->written_ns != 0)
+    uint32_t count;
+    uint64_t version;
+    (void)keyspaces_all(cluster_worker(next->cluster, 1), &count, &version);
+    ck_assert_uint_eq(count, 1); /* The mirrors of hidden keyspaces are gone. */
     kv_buf_free(&last.text);
     world_end();
 }
