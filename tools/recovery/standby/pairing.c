@@ -302,6 +302,8 @@ static enum kv_err visit(struct archive_link *l, const struct pairing *p, bool f
     enum kv_err err = kv_client_create(&o, &far.client);
     if (err != KV_OK) return err == KV_BAD_ARGUMENT ? KV_OK : out_of_memory(l);
     err = fences ? fence(&far, l->bound_id, state) : state_read(&far, &row, state);
+    /* An interrupted promotion may have fenced it a moment ago. */
+    if (!fences && err == KV_OK && row.role.state == ROLE_FENCED) err = handover_await_partitions(&far, false);
     role_close(&row);
     kv_client_close(far.client, client_closed, nullptr);
     if (err == KV_CLOSED) return archive_fail(l, err, "%s", far.why);
