@@ -4,7 +4,7 @@
 
 /* A CP partition that has lost its majority for good gets a *successor*: a new partition with the same keys, no rows
  * and a much later range epoch. The successor refuses commands until a restore fills it. The replicas that are left of
- * the old partition see a later owner of their keys, and end. See docs/design/restore.md. */
+ * the old partition see a later owner of their keys, and end. See docs/design/recovery.md. */
 
 /* op_handler.before_propose of KSSUCCEED: checks that the partition is lost, and plans its successor. */
 bool give_up_before_propose(struct group *g, struct request *r, struct kv_buf *argument);

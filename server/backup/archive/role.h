@@ -4,7 +4,7 @@
 #include "server/backup/archive/protocol.h"
 
 /* Whether a cluster is a primary or a standby is the note ARCHIVE_NOTE_STANDBY, one row of partition 0. A cluster that
- * has never been a standby has none. docs/design/standby.md explains the states, and tests/model/roles.pml models them.
+ * has never been a standby has none. docs/design/recovery.md explains the states; tests/model/roles.pml models them.
  *
  * (1) Every change of the role is a compare-and-set, so only the process that wrote it last can go on.
  * (2) The keys are replaced only in ROLE_FOLLOWING. A cluster that was promoted gets back there only through

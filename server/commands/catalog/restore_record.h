@@ -2,7 +2,7 @@
 #define SERVER_RESTORE_RECORD_H
 #include "client/wire/message.h"
 
-/* What partition 0 knows of restores (docs/design/restore.md), by user key:
+/* What partition 0 knows of restores (docs/design/recovery.md), by user key:
  *
  *   a/restores   the next id, and a record for each restore that runs or has ended within a day
  *   a/hidden     like a/names, for the hidden keyspaces. Backups leave them out, and so does KSLIST without HIDDEN

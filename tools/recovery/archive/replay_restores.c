@@ -2,7 +2,7 @@
 #include "server/commands/catalog/restore_record.h"
 #include "tools/recovery/archive/replay.h"
 
-/* What the source's own restores (docs/design/restore.md) mean for a replay. */
+/* What the source's own restores (docs/design/recovery.md) mean for a replay. */
 
 /* The list is empty if it cannot be read. */
 static struct restore_list restores_of(const struct replay *r, struct kv_arena *arena)

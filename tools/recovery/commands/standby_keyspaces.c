@@ -250,7 +250,7 @@ int standby_require_nodes(struct standby_job *j)
     return code == EXIT_OK && sources.count > 0 ? ap_require_nodes(j->session->k) : code;
 }
 
-/* One AP backup on its way into the standby. It is a restore (docs/design/restore.md), so the present keys serve until
+/* One AP backup on its way into the standby. It is a restore (docs/design/recovery.md), so the present keys serve until
  * all of the backup is loaded. */
 struct ap_loading {
     struct standby_job *job;

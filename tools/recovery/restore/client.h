@@ -3,7 +3,7 @@
 #include "server/commands/catalog/restore_record.h"
 #include "tools/recovery/archive/link.h"
 
-/* A client's side of a restore, for kvctl and the simulator (docs/design/restore.md):
+/* A client's side of a restore, for kvctl and the simulator (docs/design/recovery.md):
  *
  *     staging_begin(&s, names..);
  *     staging_create(&s, model, &source);    for each keyspace; then load the keys into `source`, and renew meanwhile
