@@ -220,7 +220,7 @@ static int rounds_make(struct outbound *o, bool is_urgent, bool *have_caught_up)
 /* ---- migrate --to ---- */
 
 /* Prints one line a second, if anything has changed. */
-static int lag_show(struct outbound *o, const char *state)
+static int lag_show(struct outbound *o)
 {
     struct migration *m = o->m;
     uint64_t now_ms = kvctl_now_ms(), oldest_ms = now_ms, postponed = 0, slot;
@@ -234,7 +234,7 @@ static int lag_show(struct outbound *o, const char *state)
             if (l->changed_ms != 0 && l->changed_ms < oldest_ms) oldest_ms = l->changed_ms;
         }
     }
-    uint64_t digest = kv_hash64(kv_str(state), o->copied + postponed + (now_ms - oldest_ms) / SHOW_MS);
+    uint64_t digest = 1 + o->copied + postponed + (now_ms - oldest_ms) / SHOW_MS;
     if (m->k->quiet || digest == m->shown_digest || (now_ms - m->shown_ms < SHOW_MS && m->shown_digest != 0))
         return EXIT_OK;
     m->shown_ms = now_ms;
@@ -242,14 +242,14 @@ static int lag_show(struct outbound *o, const char *state)
     struct kv_buf line = {};
     if (m->k->format == FORMAT_JSON) {
         struct kv_json json = output_record(&line);
-        kv_json_str(&json, "state", state);
+        kv_json_str(&json, "state", "following");
         kv_json_u64(&json, "lag_ms", now_ms - oldest_ms);
         kv_json_u64(&json, "keys", o->copied);
         kv_json_u64(&json, "postponed", postponed);
         kv_json_u64(&json, "skipped", m->skipped);
         output_record_end(&json);
     } else {
-        kv_buf_printf(&line, "%s: lag %" PRIu64 " ms; %" PRIu64 " keys copied, %" PRIu64 " large keys wait", state,
+        kv_buf_printf(&line, "following: lag %" PRIu64 " ms; %" PRIu64 " keys copied, %" PRIu64 " large keys wait",
                       now_ms - oldest_ms, o->copied, postponed);
         if (m->skipped > 0) kv_buf_printf(&line, ", %" PRIu64 " skipped", m->skipped);
         kv_buf_append_text(&line, "\n");
@@ -275,7 +275,7 @@ static int follow_step(struct outbound *o)
     }
     if (code == EXIT_OK && home->asked != home->served) code = libraries_copy(o);
     if (code == EXIT_OK) code = rounds_make(o, false, &have_caught_up);
-    if (code == EXIT_OK) code = lag_show(o, "following");
+    if (code == EXIT_OK) code = lag_show(o);
     uint64_t spent_ms = kvctl_now_ms() - start_ms;
     if (code == EXIT_OK && have_caught_up && spent_ms < ROUND_MS) (void)poll(NULL, 0, (int)(ROUND_MS - spent_ms));
     return code;

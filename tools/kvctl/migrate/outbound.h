@@ -3,8 +3,8 @@
 #include "client/kv_watch.h"
 #include "tools/kvctl/migrate/migration.h"
 
-/* `kvctl migrate --to` keeps a Redis server up to date from kvd. The feed only says which keys have changed, and each of
- * them is copied whole. In struct migration, `source` is still the Redis side and `destinations` the kvd side.
+/* `kvctl migrate --to` keeps a Redis server up to date from kvd. The feed only says which keys have changed, and each
+ * one is copied whole. In struct migration, `source` is still the Redis side and `destinations` the kvd side.
  * Each database of Redis holds a checkpoint, a hash under CHECKPOINT_KEY.
  * (1) Every write to Redis is a transaction that depends on the checkpoint's `owner`. So once another process has
  *     claimed or deleted the checkpoint, nothing more is written.

@@ -1,5 +1,5 @@
-/* Copies keys from kvd to Redis. A key goes by DUMP and RESTORE, which replaces it at once. If either side refuses that,
- * as for a very large key, it goes in pieces (value.c). */
+/* Copies keys from kvd to Redis. A key goes by DUMP and RESTORE, which replaces it at once. If either side refuses
+ * that, as for a very large key, it goes in pieces (value.c). */
 #include <inttypes.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -11,8 +11,10 @@
 
 enum {
     LIST_KEYS = 16384,
-    READS_MAX = 512,            /* that are open at once */
-    BATCH_BYTES_MAX = 32 << 20, /* Further replies are dropped, and their keys are read again one at a time. */
+    PAGE_KEYS = 4096,           /* in one transaction of Redis */
+    READS_MAX = 1000,           /* that are open at once */
+    PAGE_BYTES = 4 << 20,       /* After so many, a page begins no further read. */
+    BATCH_BYTES_MAX = 64 << 20, /* Further replies are dropped, and their keys are read again one at a time. */
     LARGE_BYTES = 64 << 10,
     LARGE_BYTES_PER_MS = 2048, /* A large key that keeps changing is copied at this rate. */
     LARGE_KEYS_MAX = 4096,
@@ -110,6 +112,7 @@ struct reader {
     struct key_list hashes; /* The deadlines of these keys must still be read. */
     struct kv_buf rows;     /* of outbound_changes_visit() */
     uint32_t open_count;
+    size_t bytes; /* of this page's replies */
 };
 
 struct read {
@@ -121,19 +124,21 @@ static void read_done(struct kv_call *call)
 {
     struct reader *r = call->context;
     r->open_count--;
+    r->bytes += call->result.value.size;
     r->take(r, call->args[0], &call->result);
 }
 
-/* Reads up to READS_MAX keys from `first` on. A GETRANGE reads LARGE_BYTES. */
-static int page_read(struct reader *r, const struct key_list *keys, size_t first)
+/* Reads one page of keys from *next on, and advances that. A GETRANGE reads LARGE_BYTES. */
+static int page_read(struct reader *r, const struct key_list *keys, size_t *next)
 {
     struct kv *kv = r->db->keyspace->kv;
-    size_t count = key_list_count(keys) - first < READS_MAX ? key_list_count(keys) - first : READS_MAX;
+    size_t count = key_list_count(keys) - *next < PAGE_KEYS ? key_list_count(keys) - *next : PAGE_KEYS;
     struct read *reads = keys->failed ? NULL : calloc(count, sizeof *reads);
     if (reads == NULL) return migration_out_of_memory(r->db->o->m);
     static_assert(LARGE_BYTES == 65536);
-    for (size_t i = 0; i < count; i++) {
-        reads[i].args[0] = key_list_at(keys, first + i);
+    r->bytes = 0;
+    for (size_t i = 0; i < count && r->bytes < PAGE_BYTES; i++) {
+        reads[i].args[0] = key_list_at(keys, (*next)++);
         reads[i].args[1] = kv_str("0");
         reads[i].args[2] = kv_str("65535");
         reads[i].call = (struct kv_call){.op = r->op,
@@ -143,6 +148,7 @@ static int page_read(struct reader *r, const struct key_list *keys, size_t first
                                          .context = r};
         r->open_count++;
         kv_client_call(kv_client_of(kv), &reads[i].call);
+        while (r->open_count >= READS_MAX) kv_turn(kv);
     }
     while (r->open_count > 0) kv_turn(kv);
     free(reads);
@@ -187,7 +193,8 @@ static void dump_take(struct reader *r, struct kv_slice key, const struct kv_res
 static int page_commit(struct reader *r)
 {
     struct reader deadlines = {.db = r->db, .op = KV_OP_PEXPIRETIME, .take = deadline_take, .others = r->others};
-    int code = key_list_count(&r->hashes) > 0 || r->hashes.failed ? page_read(&deadlines, &r->hashes, 0) : EXIT_OK;
+    int code =
+        key_list_count(&r->hashes) > 0 || r->hashes.failed ? page_read(&deadlines, &r->hashes, &(size_t){0}) : EXIT_OK;
     r->others = deadlines.others;
     key_list_free(&r->hashes);
     if (code == EXIT_OK) code = outbound_commit(r->db, &r->others);
@@ -256,8 +263,8 @@ static int keys_copy(struct outbound_database *db, struct key_list *keys, enum k
 {
     struct reader r = {.db = db, .op = op, .take = op == KV_OP_DUMP ? dump_take : absence_take};
     int code = keys->failed ? migration_out_of_memory(db->o->m) : EXIT_OK;
-    for (size_t first = 0; first < key_list_count(keys) && code == EXIT_OK; first += READS_MAX) {
-        code = page_read(&r, keys, first);
+    for (size_t next = 0; next < key_list_count(keys) && code == EXIT_OK;) {
+        code = page_read(&r, keys, &next);
         if (code == EXIT_OK) code = page_commit(&r);
     }
     for (size_t i = 0; i < key_list_count(&r.others) && code == EXIT_OK; i++)
@@ -316,10 +323,10 @@ static int row_copy(struct migration *m, struct destination *, const struct kv_r
 {
     struct scanning *s = context;
     key_list_add(&s->keys, row->key);
-    if (++s->count % READS_MAX != 0) return EXIT_OK;
+    if (++s->count % PAGE_KEYS != 0) return EXIT_OK;
     if (!m->k->quiet && kvctl_now_ms() - m->shown_ms >= SHOW_MS) {
         m->shown_ms = kvctl_now_ms();
-        kvctl_say(m->k, "database %u: copied %" PRIu64 " keys so far", s->db->number, s->count - READS_MAX);
+        kvctl_say(m->k, "database %u: copied %" PRIu64 " keys so far", s->db->number, s->count - PAGE_KEYS);
     }
     return keys_copy(s->db, &s->keys, KV_OP_DUMP);
 }
@@ -431,8 +438,8 @@ int outbound_changes_visit(struct outbound_database *db, row_visitor *visit, voi
     }
     *is_unknown = *is_unknown || code == MIGRATION_EXPIRED;
     if (code == MIGRATION_EXPIRED || code == MIGRATION_CAUGHT_UP) code = EXIT_OK;
-    for (size_t first = 0; first < key_list_count(&keys) && code == EXIT_OK && !*is_unknown; first += READS_MAX) {
-        code = page_read(&r, &keys, first);
+    for (size_t next = 0; next < key_list_count(&keys) && code == EXIT_OK && !*is_unknown;) {
+        code = page_read(&r, &keys, &next);
         if (code == EXIT_OK && r.rows.failed) code = migration_out_of_memory(m);
         const struct kv_row *rows = (const void *)r.rows.data;
         for (size_t i = 0; i < r.rows.size / sizeof *rows && code == EXIT_OK; i++)

@@ -64,13 +64,31 @@ void outbound_checkpoint_put_number(struct outbound_database *db, const char *fi
 
 /* ---- transactions ---- */
 
+/* Tells an error that a key may have caused from one of the server. */
+static int error_judge(struct outbound_database *db, struct kv_slice text)
+{
+    struct kv_slice rest = text, kind = text_split(&rest, ' ');
+    bool is_of_key = word_is(kind, "ERR") || word_is(kind, "NOGROUP") || word_is(kind, "BUSYGROUP");
+    int code = word_is(kind, "NOPERM")             ? EXIT_AUTH
+               : is_of_key || word_is(kind, "OOM") ? EXIT_CONDITION
+                                                   : EXIT_NO_QUORUM;
+    (void)connection_fail(&db->redis, code, "%.*s", (int)text.size, (const char *)text.data);
+    return is_of_key ? migration_refused(db->o->m, text) : outbound_failed(db);
+}
+
 /* Watches the checkpoint, and sees that its owner is the same. */
 static int owner_check(struct outbound_database *db)
 {
     struct kv_slice reply, args[] = {kv_str(CHECKPOINT_KEY), kv_str("owner"), kv_str("asked")};
-    if (!connection_call(&db->redis, "WATCH", args, 1, &reply) ||
-        !connection_call(&db->redis, "HMGET", args, 3, &reply))
-        return outbound_failed(db);
+    struct connection *c = &db->redis;
+    connection_queue(c, "WATCH", args, 1);
+    connection_queue(c, "HMGET", args, 3);
+    for (int i = 0; i < 2; i++) {
+        if (!connection_reply(c, &reply)) return outbound_failed(db);
+        if (reply.data[0] != RESP_ERROR) continue;
+        int code = error_judge(db, reply_take(&reply).text);
+        return code == MIGRATION_REFUSED ? migration_source_failed(db->o->m, c) : code;
+    }
     (void)reply_take(&reply);
     uint64_t owner = number_of(reply_take(&reply));
     db->asked = number_of(reply_take(&reply));
@@ -89,17 +107,6 @@ static uint32_t command_queue(struct connection *c, const struct kv_txn_command 
     connection_queue(c, "HSET", (struct kv_slice[]){a[KEY], a[FIELD], a[VALUE]}, 3);
     connection_queue(c, "HPEXPIREAT", (struct kv_slice[]){a[KEY], a[DEADLINE], a[FIELDS], a[COUNT], a[FIELD]}, 5);
     return 2;
-}
-
-/* Tells an error that a key has caused from one of the server. */
-static int error_judge(struct outbound_database *db, struct kv_slice text)
-{
-    struct kv_slice rest = text, kind = text_split(&rest, ' ');
-    if (word_is(kind, "ERR") || word_is(kind, "NOGROUP") || word_is(kind, "BUSYGROUP"))
-        return migration_refused(db->o->m, text);
-    int code = word_is(kind, "NOPERM") ? EXIT_AUTH : word_is(kind, "OOM") ? EXIT_CONDITION : EXIT_NO_QUORUM;
-    (void)connection_fail(&db->redis, code, "%.*s", (int)text.size, (const char *)text.data);
-    return outbound_failed(db);
 }
 
 /* Sets *is_late if the checkpoint has changed since owner_check(). */
