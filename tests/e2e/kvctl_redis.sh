@@ -70,9 +70,13 @@ gives 0 0 ctl client kill id 999999
 for command in time lastsave bgsave 'acl whoami' 'cluster nodes' 'cluster shards' 'command docs' 'client help'; do
     lines "$command" >/dev/null || die "$command"
 done
-for command in 'subscribe news' 'client tracking on' 'cluster countkeysinslot 1' \
-    'config set notify-keyspace-events KA'; do
+for command in 'subscribe news' 'client tracking on' 'cluster countkeysinslot 1'; do
     gives 2 '' lines "$command" && says "redis-cli -h 127.0.0.1 -p $P"
+done
+gives 2 '' ctl config set notify-keyspace-events KZ && says notify-keyspace-events
+for letters in AK ''; do
+    gives 0 OK ctl config set notify-keyspace-events "$letters"
+    expect "the letters" "$letters" "$(redis-cli -p "$P" config get notify-keyspace-events | sed -n 2p)"
 done
 redis-cli -p "$P" subscribe news >"$T/heard" &
 started="$started $!"

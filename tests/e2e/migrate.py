@@ -918,13 +918,15 @@ def check():
     assert before == (s.info("rdb_changes_since_last_save"), kvctl("keyspace", "list", "-o", "json").count('"name"'))
     assert kvd("DBSIZE") == 0
     problems = sorted((row["topic"], row["text"].split()[0]) for row in rows if row["level"] == "problem")
-    assert problems == [("commands", "MOVE"), ("keys", "kvd"), ("notifications", "kvd"), ("users", "1st"),
-                        ("users", "shop")], rows
+    assert problems == [("commands", "MOVE"), ("keys", "kvd"), ("notifications", "kvd"), ("users", "1st")], rows
     setup = {row["text"] for row in rows if row["level"] == "run"}
+    users = {text for text in setup if " is copied" in text}
     budget = "kvctl keyspace alter default --max-bytes 104857600 --eviction lfu"
-    assert setup == {budget, "redis-cli -p 7400 config set notify-keyspace-events '$xE'", "kvctl sentinel set orders",
-                     "kvctl user add default admin '*'", "kvctl user add shop write '*'", "kvctl user add min read '*'",
-                     "kvctl user add app write '*'", "kvctl user add viewer read '*'"}, setup
+    assert setup - users - {"kvctl keyspace create db1"} == {
+        budget, budget.replace("default", "db1"), "kvctl CONFIG SET notify-keyspace-events '$xE'",
+        "kvctl sentinel set orders"}, setup
+    assert {text.split()[0] for text in users} == {"default", "shop", "viewer", "gone", "app", "min"}, users
+    assert "#" not in str(users), users
     kvctl(*shlex.split(budget)[1:])
     assert kvd("CONFIG", "GET", "maxmemory-policy")[1] == b"allkeys-lfu"
     kvctl("keyspace", "alter", "default", "--max-bytes", "none")
@@ -937,14 +939,73 @@ def check():
     ctl("--from", s.url, code=4, says="problem: commands: MOVE")
 
 
-def least_rights():
+def cache():
+    """The plan gives a cache its budget, which rests during the migration. A second check finds nothing to do."""
+    s = Server("--maxmemory", "100mb", "--maxmemory-policy", "allkeys-random", "--notify-keyspace-events", "Ex")
+    s.run("RPUSH pages a", db=5)
+
+    def policy():
+        return caller(PORT, 5)("CONFIG", "GET", "maxmemory-policy")[1]
+
+    def steps(*options):
+        rows = map(json.loads, ctl("check", "--from", s.url, "-o", "json", *options).splitlines())
+        return [row["text"] for row in rows if row["level"] == "run"]
+
+    plan = steps()
+    assert "kvctl keyspace alter db5 --max-bytes 104857600 --eviction lru" in plan and policy() == b"noeviction", plan
+    assert steps("--apply") == plan and steps() == []
+    assert policy() == b"allkeys-lru" and kvd("CONFIG", "GET", "notify-keyspace-events")[1] == b"xE"
+    Migrator(s.url).follows().stop()
+    Migrator(s.url, "--restart").has(s.call)
+    assert policy() == b"noeviction" and steps("--apply") == []
+    ctl("finish", "--from", s.url, says="db5 has its budget again")
+    assert policy() == b"allkeys-lru" and steps() == [] and caller(PORT, 5)("LLEN", "pages") == 1
+    for name in ("default", "db5"):
+        kvctl("keyspace", "alter", name, "--max-bytes", "none")
+    kvd("CONFIG", "SET", "notify-keyspace-events", "")
+
+
+def unreadable_string():
     s = Server()
-    rules = {"+@all -@write +@pubsub": "read", "+@read +@connection +@transaction": "read", "+@hash": "write",
-             "+@read +@scripting": "read", "+@all -@write +set": "write", "+@all": "admin"}
-    for i, rule in enumerate(rules):
-        s.run(f"ACL SETUSER u{i} on >s3cr ~* {rule}")
-    text = ctl("check", "--from", s.url)
-    assert all(f"user add u{i} {right} " in text for i, right in enumerate(rules.values())), text
+    s.run("SETBIT filter 500000000 1")
+    ctl("check", "--from", s.url, says="problems: 0")
+    s.run("SETBIT filter 540000000 1")
+    ctl("check", "--from", s.url, code=4, says="key filter, the longest string, has 67500001 bytes")
+
+
+def users():
+    """After the plan, each user gets from kvd what it got from Redis. This scenario leaves users behind."""
+    s = Server("--rename-command", "FLUSHALL", "", "--rename-command", "KEYS", "hidden-keys")
+    rules = {"chat": "~* &chat:* +@all -@admin", "writer": "%W~* +@all -@admin", "shop": "~shop:* +@all",
+             "reader": "~* +@read +@connection", "root": "~* &* +@all", "away": "~* +@all off",
+             "mixed": "~a* +get (~shop:* +@all)", "three": ">second >third ~* +@all"}
+    for name, rule in rules.items():
+        s.run(f"ACL SETUSER {name} on >s3cr {rule}")
+
+    def outcome(port, user, words):
+        login = {"username": user, "password": "s3cr"} if user != "default" else {}
+        if (port, user) not in callers:
+            callers[port, user] = caller(port, **login)
+        try:
+            callers[port, user](*words.split())
+            return "allowed"
+        except (redis.ResponseError, redis.AuthenticationError):
+            return "refused"
+
+    callers = {}
+    text = ctl("check", "--from", s.url, "--apply", code=4,
+               says="problems: 1; not checked: 0; steps applied: 8; steps left: 0")
+    assert "three cannot be copied" in text and "OK" not in text, text
+    for user in ("default", *rules.keys() - {"three"}):
+        for words in ("SET a 1", "GET a", "SET shop:1 1", "GET shop:1", "PUBLISH chat:1 x", "PUBLISH billing x",
+                      "FLUSHALL", "KEYS *", "FLUSHDB", "ACL LIST"):
+            if words != "ACL LIST" or user not in ("shop", "mixed"):  # Only a user with all keys administers kvd.
+                assert outcome(PORT, user, words) == outcome(s.port, user, words), (user, words)
+    assert outcome(PORT, "three", "GET a") == "refused"
+    s.run("ACL DELUSER three")
+    ctl("check", "--from", s.url, says="problems: 0; not checked: 0; steps applied: 0; steps left: 0")
+    s.run("ACL SETUSER shop -del")
+    ctl("check", "--from", s.url, "--apply", code=4, says="shop is already a user")
 
 
 def second_server():
@@ -959,17 +1020,17 @@ def second_server():
     kvd("CONFIG", "SET", "notify-keyspace-events", "Kl")
     second = ("check", "--from", s.url, "--keyspace", "second")
     text = ctl(*second, says="problems: 0")
-    assert text.index("kvctl keyspace create second") < text.index("kvctl user add second write second\n"), text
-    assert "user add default" not in text and "notify-keyspace-events lxKE" in text, text
-    assert "backlog counts towards maxmemory" in text, text
-    kvctl("keyspace", "create", "second")
+    assert text.index("kvctl keyspace create second") < text.index("second is copied:"), text
+    assert "default is copied" not in text and "notify-keyspace-events lxKE" in text, text
+    assert "backlog counts towards maxmemory" in text and "second has no password, and needs one" in text, text
     subprocess.run(CTL + ["user", "add", "default", "admin", "*", "--password"], input=b"s3cret-s3cret\n", check=True)
     text = ctl("check", "--from", s.url, code=4, says="default is already a user")
-    assert "user add default" not in text, text
-    s.run("ACL SETUSER second on >s3cr ~* +@read")
-    text = ctl(*second, says="problems: 0")
-    assert text.count("user add second") == 1 and "user add default" not in text, text
-    assert "keyspace create" not in text, text
+    assert "default is copied" not in text, text
+    s.run("ACL SETUSER default +@all; ACL SETUSER second on >s3cr ~* +@read")
+    text = ctl(*second, "--apply", says="steps left: 0")
+    assert text.count("second is copied") == 1 and "default is copied" not in text, text
+    assert "keyspace create" not in ctl(*second, says="problems: 0")
+    assert caller(PORT, username="second", password="s3cr")("DBSIZE") == 0
     s.run("SET k v", db=1)
     assert "--skip-unsupported" not in ctl(*second, code=4, says="--db N --keyspace NAME")
 
@@ -1262,7 +1323,7 @@ def main(scenarios):
         for name in sys.argv[4:]:
             with stack:
                 scenarios[name]()
-            if name != "second_server":
+            if name not in ("second_server", "users"):
                 keyspaces = subprocess.check_output(CTL + ["keyspace", "list"], text=True)
                 for db in 0, *(db for db in (1, 2, 3, 5) if f"db{db}" in keyspaces):
                     caller(PORT, db)("FLUSHDB")

@@ -30,8 +30,8 @@ node_start --resp-sentinel-port 0
 expect "hints at the first start only" 1 "$(grep -c 'd/dump.rdb.*kvctl import' "$T/kvd.log")"
 
 scenarios() { KVD_PID=$pid /usr/bin/python3 tests/e2e/migrate.py "$B/kvctl" "$T" "$P" "$@" || die "migrate.py"; }
-scenarios functions shared_libraries compared_libraries refused_libraries append_only own_deletes check least_rights \
-    exchanged_libraries eviction
+scenarios functions shared_libraries compared_libraries refused_libraries append_only own_deletes check \
+    exchanged_libraries eviction cache unreadable_string
 if redis=$(sh tools/deps redis); then
     ONLY_SERVER=$redis scenarios idempotent acked_trims disputed_sizes disputed_dumps lazy_expiry
 else
@@ -39,3 +39,7 @@ else
 fi
 if has_valkey; then ONLY_SERVER=$valkey scenarios disputed_sizes disputed_dumps lazy_expiry; fi
 scenarios second_server
+node_stop
+rm -r "$T/d"
+node_start --resp-sentinel-port 0
+scenarios users

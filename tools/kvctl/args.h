@@ -50,6 +50,7 @@
     X("db", 0, "N", "Redis: only this database; --keyspace says where it is kept")                                     \
     X("rdb-for", 0, "SERVER", "valkey (9 or later) or redis (7.4 or later): the format for field deadlines")           \
     X("skip-unsupported", 0, "", "Redis: leave out what kvd cannot hold, instead of storing nothing")                  \
+    X("apply", 0, "", "carry out the plan, instead of only printing it")                                               \
     X("tls-ca", 0, "FILE", "rediss://: trust these certificates instead of the system's")                              \
     X("tls-cert", 0, "FILE", "rediss://: the client certificate")                                                      \
     X("tls-key", 0, "FILE", "rediss://: the key of the client certificate")                                            \

@@ -48,9 +48,9 @@ const struct command commands[] = {
      "format delimiter columns no-header spreadsheet relative-expiry prefix from to read-quorum via db "
      "rdb-for",
      "kvctl export backup.jsonl", 1, 1, export_run, true},
-    {"migrate check", "", "say what a Redis server uses that kvd lacks, and how to set up the rest; changes nothing",
-     "from db tls-ca tls-cert tls-key", "kvctl migrate check --from redis://127.0.0.1:6379", 0, 0, migrate_check_run,
-     true},
+    {"migrate check", "", "say what a Redis server uses that kvd lacks, and plan the setup of the rest",
+     "from apply db tls-ca tls-cert tls-key", "kvctl migrate check --from redis://127.0.0.1:6379", 0, 0,
+     migrate_check_run, true},
     {"migrate verify", "", "compare every key of a Redis server with kvd; exits 4 if any differs",
      "from to db tls-ca tls-cert tls-key", "kvctl migrate verify --from redis://127.0.0.1:6379", 0, 0,
      migrate_verify_run, true},

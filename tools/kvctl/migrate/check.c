@@ -2,10 +2,12 @@
 
 #include <inttypes.h>
 #include <stdarg.h>
+#include <stdlib.h>
 
 #include "client/base/text.h"
 #include "client/wire/eviction.h"
 #include "server/pubsub/notify_letters.h"
+#include "tools/kvctl/migrate/eviction.h"
 #include "tools/kvctl/output.h"
 #include "tools/kvctl/redis/loader.h"
 
@@ -26,7 +28,9 @@ void check_report(struct check *c, enum check_level level, const char *topic, co
     const char *text = (const char *)kv_buf_slice(&c->text).data;
     struct kv_buf line = {};
     c->counts[level]++;
-    if (c->is_preface) {
+    if (c->mode == CHECK_CONFIRMS && level != CHECK_SETUP) {
+        /* The first pass has printed it. */
+    } else if (c->mode == CHECK_PREFACE) {
         if (level == CHECK_PROBLEM || !k->quiet) kvctl_say(k, "%s: %s: %s", levels[level], topic, text);
     } else if (k->format == FORMAT_JSON) {
         struct kv_json json = output_record(&line);
@@ -37,9 +41,45 @@ void check_report(struct check *c, enum check_level level, const char *topic, co
     } else {
         kv_buf_printf(&line, "%-9s  %-13s  %s\n", levels[level], topic, text);
     }
-    if (!c->is_preface) c->code = kvctl_print(k, &line);
+    FILE *muted = stdout;
+    stdout = c->output;
+    if (line.size > 0 || line.failed) c->code = kvctl_print(k, &line);
+    stdout = muted;
     kv_buf_free(&line);
     kv_buf_clear(&c->text);
+}
+
+/* Runs the line as the prompt would, so that the plan does exactly what it prints. */
+static int line_run(const struct check *c, const char *line)
+{
+    enum { WORDS_MAX = ACCESS_MASTERS_MAX + 8 };
+    struct kvctl k = *c->m->k;
+    const char *words[WORDS_MAX];
+    char why[ARGS_WHY_BYTES] = "out of memory", *storage = malloc(strlen(line) + 1);
+    struct args *a = malloc(sizeof *a);
+    int count = storage != NULL && a != NULL ? args_split(line, storage, strlen(line) + 1, words, WORDS_MAX, why) : -1;
+    int code =
+        count > 0 && command_parse(a, count - 1, words + 1, why) ? command_run(&k, a) : kvctl_usage(&k, "%s", why);
+    free(a);
+    free(storage);
+    return code;
+}
+
+void check_step(struct check *c, const char *topic, const char *format, ...)
+{
+    char *end = NULL, *line = NULL;
+    va_list args;
+    va_start(args, format);
+    if (vasprintf(&end, format, args) < 0) end = NULL;
+    va_end(args);
+    if (end != NULL) kv_buf_append_text(&c->text, end);
+    struct kv_slice text = kv_buf_slice(&c->text);
+    if (end != NULL && !c->text.failed && text.data != NULL) line = strndup((const char *)text.data, text.size);
+    c->text.failed = line == NULL;
+    check_report(c, CHECK_SETUP, topic, "%s", "");
+    if (c->code == EXIT_OK && c->mode == CHECK_APPLIES && line != NULL) c->code = line_run(c, line);
+    free(line);
+    free(end);
 }
 
 static void failure_report(struct check *c, const char *topic, const struct connection *failed, const char *advice)
@@ -67,7 +107,7 @@ bool check_quote(struct check *c, struct kv_slice word)
 
 bool check_ask(struct check *c, const char *topic, const char *command, struct kv_slice *reply)
 {
-    enum { ARGS_MAX = 3 };
+    enum { ARGS_MAX = CHECK_QUESTION_BYTES_MAX / 2 };
     struct kv_slice rest = kv_str(command), first = text_split(&rest, ' '), args[ARGS_MAX];
     char name[16];
     uint32_t count = 0;
@@ -102,10 +142,31 @@ static void modules_check(struct check *c)
     }
 }
 
+/* Redis has one maxmemory for all databases, and kvd a budget for each keyspace. So each gets the whole amount. */
+static void budget_plan(struct check *c, uint32_t number, uint64_t bytes, enum kv_eviction policy)
+{
+    struct databases *d = &c->m->databases;
+    struct database_limits limits = {};
+    char name[KV_NAME_BYTES_MAX + 1];
+    if (c->code != EXIT_OK || databases_is_left_out(d, number) || !databases_name(d, number, name)) return;
+    c->code = databases_limits(d, number, &limits);
+    if (c->code != EXIT_OK || (limits.budget_bytes == bytes && limits.eviction == policy)) return;
+    if (limits.exists && eviction_must_wait(c->m->k, name)) {
+        check_report(c, CHECK_NOTE, "eviction",
+                     "keyspace %s cannot evict during its migration; next: check again after "
+                     "migrate finish, which restores a budget that it had before",
+                     name);
+        return;
+    }
+    if (!limits.exists && c->set_aside == NULL) check_step(c, "keyspace", "kvctl keyspace create %s", name);
+    check_step(c, "eviction", "kvctl keyspace alter %s --max-bytes %" PRIu64 " --eviction %s", name, bytes,
+               kv_eviction_text(policy));
+}
+
 static void eviction_check(struct check *c)
 {
     struct kv_slice info;
-    uint64_t bytes = 0;
+    uint64_t bytes = 0, numbers = 0;
     enum kv_eviction policy;
     if (!check_ask(c, "eviction", "INFO memory", &info)) return;
     struct kv_slice name = source_info_field(info, "maxmemory_policy");
@@ -114,18 +175,23 @@ static void eviction_check(struct check *c)
                  "Redis's replication backlog counts towards maxmemory; if you enlarge it, first raise maxmemory by "
                  "as much, or Redis evicts keys or refuses writes");
     if (!kv_eviction_parse(name, &policy)) {
-        policy = KV_EVICTION_LRU;
         output_name(&c->text, name);
-        check_report(c, CHECK_PROBLEM, "eviction",
-                     " is no policy of kvd; next: choose another, such as %s, which may "
-                     "evict any key",
+        policy = check_strip(&name, "allkeys-") ? KV_EVICTION_LRU : KV_EVICTION_VOLATILE_LRU;
+        check_report(c, CHECK_NOTE, "eviction", " is no policy of kvd; %s chooses among the same keys",
                      kv_eviction_text(policy));
     }
     if (policy == KV_EVICTION_NONE) return; /* kvd keeps its keys on disk, so it needs no such limit */
     bytes *= c->m->source.shard_count;
-    check_report(c, CHECK_NOTE, "eviction", "a budget holds for one keyspace; set it after the migration has finished");
-    check_report(c, CHECK_SETUP, "eviction", "kvctl keyspace alter %s --max-bytes %" PRIu64 " --eviction %s",
-                 c->keyspace, bytes > KV_BUDGET_BYTES_MIN ? bytes : KV_BUDGET_BYTES_MIN, kv_eviction_text(policy));
+    if (bytes < KV_BUDGET_BYTES_MIN) bytes = KV_BUDGET_BYTES_MIN;
+    if (!check_ask(c, "eviction", "INFO keyspace", &info)) return;
+    for (uint32_t i = 0; i <= KV_DATABASE_MAX; i++) {
+        char field[8];
+        (void)snprintf(field, sizeof field, "db%u", i);
+        if (source_info_field(info, field).size > 0 && i != c->m->databases.only) numbers |= 1U << i;
+    }
+    budget_plan(c, c->m->databases.only, bytes, policy);
+    for (uint32_t i = 0; i <= KV_DATABASE_MAX; i++)
+        if ((numbers >> i & 1) != 0) budget_plan(c, i, bytes, policy);
 }
 
 static void notifications_check(struct check *c)
@@ -150,10 +216,11 @@ static void notifications_check(struct check *c)
     /* The setting belongs to the whole cluster, so the command keeps the letters of other applications. */
     const struct access_row *present = access_table_find(&c->access, ACCESS_ROW_SETTING, NOTIFY_SETTING, NULL);
     if (kept.size > 0 && present != NULL) kv_buf_append_text(&kept, present->words[1]);
-    if (kept.size > 0 && notify_parse(kv_buf_slice(&kept), letters) == NULL) {
-        kv_buf_append_text(&c->text, "redis-cli -p 7400 config set notify-keyspace-events");
+    if (kept.size > 0 && notify_parse(kv_buf_slice(&kept), letters) == NULL &&
+        (present == NULL || strcmp(present->words[1], letters) != 0)) {
+        kv_buf_append_text(&c->text, "kvctl CONFIG SET " NOTIFY_SETTING);
         (void)check_quote(c, kv_str(letters));
-        check_report(c, CHECK_SETUP, "notifications", "%s", "");
+        check_step(c, "notifications", "%s", "");
     }
     kv_buf_free(&kept);
 }
@@ -170,7 +237,7 @@ static void settings_check(struct check *c)
     notifications_check(c);
     check_functions(c);
     check_users(c);
-    if (s->is_cluster) check_report(c, CHECK_NOTE, "cluster", "give Redis Cluster clients kvd's port 7402, not 7400");
+    if (s->is_cluster) check_report(c, CHECK_NOTE, "cluster", "give Redis Cluster clients kvd's resp.cluster_port");
     else check_master_names(c);
     connection_close(&c->connection);
 }
@@ -192,12 +259,37 @@ static void obstacles_report(struct check *c, const struct loader *l)
     }
 }
 
+/* kvd holds longer strings than it sends in one reply. */
+static void longest_string_check(struct check *c, const struct loader *l)
+{
+    enum { FRAMING_BYTES = 32 };
+    const struct kv_slice args[] = {kv_str("CONFIG"), kv_str("GET"), kv_str("limit.output")};
+    struct kv_result r;
+    char text[32];
+    uint64_t limit = 0;
+    if (l->longest_string_bytes == 0) return;
+    if (kv_admin(c->m->k->kv, 0, KV_OP_KVREDIS, args, 3, &r) == KV_OK) {
+        (void)reply_take(&r.value);
+        (void)reply_take(&r.value);
+        struct kv_slice value = reply_take(&r.value).text;
+        (void)snprintf(text, sizeof text, "%.*s", (int)value.size, (const char *)value.data);
+        (void)kv_parse_size(text, &limit);
+    }
+    if (limit != 0 && l->longest_string_bytes + FRAMING_BYTES <= limit) return;
+    check_report(c, limit != 0 ? CHECK_PROBLEM : CHECK_UNCHECKED, "keys",
+                 "%s, the longest string, has %" PRIu64
+                 " bytes, and GET returns no more than limit.output; next: raise "
+                 "that setting on every node, unless the applications read such strings only in parts",
+                 l->longest_string, l->longest_string_bytes);
+}
+
 static void keys_check(struct check *c)
 {
     struct migration *m = c->m;
     for (uint32_t i = 0; i < m->source.shard_count && c->code == EXIT_OK; i++) {
         struct loader loader = {};
         int code = migration_inspect(m, i, &loader);
+        if (code == EXIT_OK) longest_string_check(c, &loader);
         if (code == EXIT_OK) obstacles_report(c, &loader);
         else if (code != MIGRATION_REFUSED) c->code = code;
         else failure_report(c, "keys", &m->shards[i].link.connection, "; next: import an RDB file, which checks them");
@@ -210,13 +302,13 @@ static void keys_check(struct check *c)
 static void keyspace_propose(struct check *c)
 {
     struct kvctl *k = c->m->k, other = *k;
-    check_report(c, CHECK_SETUP, "keyspace", "kvctl keyspace create %s", c->keyspace);
     other.kv = NULL;
     other.keyspace[0] = '\0';
     if (c->code == EXIT_OK) c->code = kvctl_open(&other);
     if (other.kv == NULL) return;
     c->set_aside = k->kv;
     k->kv = other.kv;
+    check_step(c, "keyspace", "kvctl keyspace create %s", c->keyspace);
 }
 
 static void destination_check(struct check *c)
@@ -224,7 +316,7 @@ static void destination_check(struct check *c)
     struct databases *d = &c->m->databases;
     struct database_limits limits = {};
     struct kv_result r;
-    d->may_lack_keyspace = !c->is_preface;
+    d->may_lack_keyspace = c->mode != CHECK_PREFACE;
     if (c->m->k->keyspace[0] != '\0') {
         c->code = databases_limits(d, d->only, &limits);
         if (c->code == EXIT_OK && !limits.exists) keyspace_propose(c);
@@ -232,39 +324,44 @@ static void destination_check(struct check *c)
     if (kv_command(c->m->k->kv, KV_OP_ACCESSLIST, NULL, 0, &r) != KV_OK ||
         access_table_parse(r.value, &c->access) != KV_OK)
         check_report(c, CHECK_UNCHECKED, "users",
-                     "kvd does not list its users and master names, which the commands below may replace; next: "
+                     "kvd does not list its users and master names, which the plan may replace; next: "
                      "repeat the check as kvd's administrator");
 }
 
-static struct check check_begin(struct migration *m, bool is_preface)
+static struct check check_run(struct migration *m, enum check_mode mode)
 {
-    struct check c = {.m = m, .is_preface = is_preface};
+    struct check c = {.m = m, .mode = mode, .output = stdout};
+    FILE *sink = mode == CHECK_APPLIES ? fopen("/dev/null", "we") : NULL; /* for what the steps print */
+    if (sink != NULL) stdout = sink;
     (void)databases_name(&m->databases, m->databases.only, c.keyspace);
     destination_check(&c);
     if (c.code == EXIT_OK) settings_check(&c);
-    access_table_free(&c.access);
-    return c;
-}
-
-int migration_check(struct migration *m)
-{
-    struct check c = check_begin(m, false);
-    keys_check(&c);
+    if (mode == CHECK_PRINTS || mode == CHECK_APPLIES) keys_check(&c);
     if (c.set_aside != NULL) {
         kv_close(m->k->kv);
         m->k->kv = c.set_aside;
     }
+    stdout = c.output;
+    if (sink != NULL) (void)fclose(sink);
+    access_table_free(&c.access);
     kv_buf_free(&c.text);
-    if (c.code != EXIT_OK) return c.code;
-    if (!m->k->quiet)
-        kvctl_say(m->k, "problems: %u; not checked: %u; nothing was changed", c.counts[CHECK_PROBLEM],
-                  c.counts[CHECK_UNCHECKED]);
-    return c.counts[CHECK_PROBLEM] > 0 ? EXIT_CONDITION : EXIT_OK;
+    return c;
+}
+
+int migration_check(struct migration *m, bool applies)
+{
+    struct check c = check_run(m, applies ? CHECK_APPLIES : CHECK_PRINTS), after = {};
+    uint32_t steps = c.counts[CHECK_SETUP];
+    if (c.code == EXIT_OK && applies && steps > 0) after = check_run(m, CHECK_CONFIRMS);
+    if (c.code != EXIT_OK || after.code != EXIT_OK) return c.code != EXIT_OK ? c.code : after.code;
+    uint32_t left = applies ? after.counts[CHECK_SETUP] : steps;
+    if (!m->k->quiet || (applies && left > 0))
+        kvctl_say(m->k, "problems: %u; not checked: %u; steps applied: %u; steps left: %u%s", c.counts[CHECK_PROBLEM],
+                  c.counts[CHECK_UNCHECKED], applies ? steps : 0, left, left > 0 ? "; next: --apply" : "");
+    return c.counts[CHECK_PROBLEM] > 0 || (applies && left > 0) ? EXIT_CONDITION : EXIT_OK;
 }
 
 int migration_check_preface(struct migration *m)
 {
-    struct check c = check_begin(m, true);
-    kv_buf_free(&c.text);
-    return c.code;
+    return check_run(m, CHECK_PREFACE).code;
 }

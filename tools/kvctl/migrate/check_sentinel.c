@@ -57,22 +57,27 @@ void check_master_names(struct check *c)
     else hellos_hear(c, &found);
     connection_close(&c->connection);
     present_add(c, &all);
-    uint32_t valid = 0;
+    uint32_t unset = 0;
+    bool has_dashes = false; /* A name must not pass for an option. */
     for (uint32_t i = 0; i < found.count; i++) {
         if (access_is_master_name(found.at[i])) {
             name_add(&all, found.at[i]);
-            valid++;
+            char setting[ACCESS_MASTER_SETTING_BYTES];
+            (void)snprintf(setting, sizeof setting, ACCESS_MASTER "%.*s", (int)found.at[i].size, found.at[i].data);
+            unset += access_table_find(&c->access, ACCESS_ROW_SETTING, setting, NULL) == NULL;
             continue;
         }
         output_name(&c->text, found.at[i]);
         check_report(c, CHECK_PROBLEM, topic, " is no master name for kvd; next: choose another");
     }
-    if (valid > 0 && all.count > ACCESS_MASTERS_MAX) {
+    if (unset > 0 && all.count > ACCESS_MASTERS_MAX) {
         check_report(c, CHECK_PROBLEM, topic, "a cluster has at most %d names; next: use fewer", ACCESS_MASTERS_MAX);
-    } else if (valid > 0) {
+    } else if (unset > 0) {
         kv_buf_append_text(&c->text, "kvctl sentinel set");
+        for (uint32_t i = 0; i < all.count; i++)
+            if (all.at[i].data[0] == '-' && !has_dashes) has_dashes = check_quote(c, kv_str("--"));
         for (uint32_t i = 0; i < all.count; i++) (void)check_quote(c, all.at[i]);
-        check_report(c, CHECK_SETUP, topic, "%s", "");
+        check_step(c, topic, "%s", "");
     }
     kv_arena_free(&found.memory);
     kv_arena_free(&all.memory);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
+#include "tools/kvctl/migrate/eviction.h"
 #include "tools/kvctl/migrate/migration.h"
 #include "tools/kvctl/redis/loader.h"
 
@@ -87,6 +88,7 @@ static int pass_run(struct snapshot *s, enum loader_mode mode)
     s->loader = (struct loader){.databases = &s->m->databases,
                                 .source = s->link->connection.name,
                                 .mode = mode,
+                                .ignores_eviction = mode == LOADER_CHECK,
                                 .fill = fill,
                                 .aux = aux,
                                 .tick = tick,
@@ -175,14 +177,18 @@ static int destinations_reset(struct migration *m)
 {
     struct destination *home = &m->destinations[0];
     uint64_t copies = home->checkpoint.sequence / SEQUENCES_PER_COPY + 1;
-    home->checkpoint = (struct checkpoint){.phase = PHASE_COPY,
-                                           .owner = m->owner,
-                                           .sequence = copies * SEQUENCES_PER_COPY,
-                                           .layout = source_layout(&m->source),
-                                           .selection = migration_selection(m),
-                                           .brought = home->checkpoint.brought};
+    struct checkpoint next = {.phase = PHASE_COPY,
+                              .owner = m->owner,
+                              .sequence = copies * SEQUENCES_PER_COPY,
+                              .layout = source_layout(&m->source),
+                              .selection = migration_selection(m),
+                              .brought = home->checkpoint.brought};
+    for (uint32_t i = 0; i <= KV_DATABASE_MAX; i++)
+        next.lifted[i] = home[i].budget.eviction != KV_EVICTION_NONE ? home[i].budget : home->checkpoint.lifted[i];
+    home->checkpoint = next;
     int code = destination_commit(m, home, DIVIDE_NEVER);
     m->is_owner = code == EXIT_OK;
+    if (code == EXIT_OK) code = eviction_switch(m, false);
     for (struct destination *d = home; d <= home + KV_DATABASE_MAX && code == EXIT_OK; d++) {
         if (d->kv != NULL) code = destination_clear(m, d, SOURCE_SHARDS_MAX, KV_SLOTS);
         if (d->kv != NULL && d != home && code == EXIT_OK) code = destination_forget(m, d);

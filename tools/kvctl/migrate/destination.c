@@ -79,12 +79,19 @@ bool migration_waits_out(const struct migration *m, const struct kv_result *r)
 /* ---- the checkpoint: a list of RESP values ---- */
 
 /* Released versions read only a checkpoint without the last parts, so those are there only during a write in steps, if
- * the migration has brought libraries, and if Sentinels watch the source. */
+ * the migration has brought libraries or lifted budgets, and if Sentinels watch the source. */
+static bool has_tail(const struct checkpoint *c)
+{
+    for (uint32_t i = 0; i <= KV_DATABASE_MAX; i++)
+        if (c->lifted[i].eviction != KV_EVICTION_NONE) return true;
+    return c->hello_count > 0;
+}
+
 static bool has_last_parts(const struct checkpoint *c)
 {
     for (uint32_t i = 0; i < c->shard_count; i++)
         if (c->positions[i].progress != 0) return true;
-    return c->brought.count > 0 || c->hello_count > 0;
+    return c->brought.count > 0 || has_tail(c);
 }
 
 static void checkpoint_encode(const struct checkpoint *c, struct kv_buf *out)
@@ -103,10 +110,14 @@ static void checkpoint_encode(const struct checkpoint *c, struct kv_buf *out)
         resp_put_integer(out, (int64_t)c->positions[i].witness);
     }
     for (uint32_t i = 0; i < c->brought.count; i++) resp_put_integer(out, (int64_t)c->brought.hashes[i]);
-    if (c->hello_count == 0) return;
+    if (!has_tail(c)) return;
     resp_put_bulk(out, kv_str(c->hello));
     resp_put_integer(out, (int64_t)c->hello_count);
     resp_put_integer(out, (int64_t)c->written_offset);
+    for (uint32_t i = 0; i <= KV_DATABASE_MAX; i++) {
+        resp_put_integer(out, (int64_t)c->lifted[i].bytes);
+        resp_put_integer(out, c->lifted[i].eviction);
+    }
 }
 
 bool checkpoint_decode(struct kv_slice bytes, struct checkpoint *c)
@@ -135,7 +146,13 @@ bool checkpoint_decode(struct kv_slice bytes, struct checkpoint *c)
     struct kv_slice hello = reply_take(&bytes).text;
     (void)snprintf(c->hello, sizeof c->hello, "%.*s", (int)hello.size, hello.size == 0 ? "" : (const char *)hello.data);
     c->hello_count = (uint64_t)reply_take(&bytes).number;
-    c->written_offset = c->hello_count > 0 ? (uint64_t)reply_take(&bytes).number : c->positions[0].offset;
+    c->written_offset = bytes.size > 0 ? (uint64_t)reply_take(&bytes).number : c->positions[0].offset;
+    for (struct budget *b = c->lifted; b <= c->lifted + KV_DATABASE_MAX; b++) {
+        b->bytes = (uint64_t)reply_take(&bytes).number;
+        uint64_t eviction = (uint64_t)reply_take(&bytes).number;
+        if (eviction > KV_EVICTION_VOLATILE_LFU) return false;
+        b->eviction = (enum kv_eviction)eviction;
+    }
     return bytes.size == 0;
 }
 
@@ -174,7 +191,7 @@ static int destination_open(struct migration *m, struct destination *d, uint32_t
     if (limits.is_ap) return kvctl_usage(m->k, "database %u: a migration needs a CP keyspace", number);
     d->number = number;
     d->is_protected = limits.is_protected;
-    d->evicts = limits.evicts;
+    d->budget = (struct budget){limits.budget_bytes, limits.eviction};
     d->has_feed = limits.has_feed;
     code = databases_handle(&m->databases, number, &d->kv);
     if (code != EXIT_OK) return code;

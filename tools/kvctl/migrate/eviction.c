@@ -10,7 +10,7 @@ int eviction_check_migration(struct migration *m)
 {
     char name[KV_NAME_BYTES_MAX + 1];
     for (const struct destination *d = m->destinations; d <= m->destinations + KV_DATABASE_MAX; d++) {
-        if (!d->evicts || !databases_name(&m->databases, d->number, name)) continue;
+        if (d->budget.eviction == KV_EVICTION_NONE || !databases_name(&m->databases, d->number, name)) continue;
         if (m->destinations[0].checkpoint.phase == PHASE_FOLLOW) {
             kvctl_say(m->k, "kvd may have evicted migrated keys, so the next kvctl migrate copies all keys again");
             migration_void(m);
@@ -18,6 +18,23 @@ int eviction_check_migration(struct migration *m)
         return budget_refuse_load(m->k, name);
     }
     return EXIT_OK;
+}
+
+int eviction_switch(struct migration *m, bool is_on)
+{
+    char name[KV_NAME_BYTES_MAX + 1];
+    int code = EXIT_OK;
+    for (uint32_t i = 0; i <= KV_DATABASE_MAX && code == EXIT_OK; i++) {
+        struct destination *d = &m->destinations[i];
+        struct budget lifted = m->destinations[0].checkpoint.lifted[i];
+        if (lifted.eviction == KV_EVICTION_NONE || d->kv == NULL || !databases_name(&m->databases, d->number, name))
+            continue;
+        d->budget = is_on ? lifted : (struct budget){};
+        code = budget_set(m->k, kv_str(name), d->budget.bytes, d->budget.eviction);
+        if (code == EXIT_OK && !m->k->quiet)
+            kvctl_say(m->k, "keyspace %s %s", name, is_on ? "has its budget again" : "has no budget until the finish");
+    }
+    return code;
 }
 
 /* Returns whether the keyspace holds a checkpoint. With `must_cover_all`, only a migration of all databases counts. */
@@ -36,12 +53,12 @@ static bool has_checkpoint(const struct kvctl *k, const char *keyspace, bool mus
     return is_found;
 }
 
-int eviction_check_alteration(struct kvctl *k, const char *keyspace)
+bool eviction_must_wait(struct kvctl *k, const char *keyspace)
 {
     const struct kv_map_info *map;
     struct kv_result r;
     bool is_migrating = false;
-    if (kv_map_read(k->kv, true, &map, &r) != KV_OK) return kvctl_fail(k, &r);
+    if (kv_map_read(k->kv, true, &map, &r) != KV_OK) return false;
     for (const struct kv_keyspace *s = map->keyspaces; s < map->keyspaces + map->keyspace_count; s++) {
         if (!kv_slice_eq(s->name, kv_str(keyspace))) continue;
         /* Databases 1 to 15 get a checkpoint of their own only with the first write after the copy. */
@@ -49,7 +66,12 @@ int eviction_check_alteration(struct kvctl *k, const char *keyspace)
         bool is_numbered = number != 0 && number <= KV_DATABASE_MAX && !kv_database_is_inherited(s);
         is_migrating = has_checkpoint(k, keyspace, false) || (is_numbered && has_checkpoint(k, "default", true));
     }
-    if (!is_migrating) return EXIT_OK;
+    return is_migrating;
+}
+
+int eviction_check_alteration(struct kvctl *k, const char *keyspace)
+{
+    if (!eviction_must_wait(k, keyspace)) return EXIT_OK;
     kvctl_say(k,
               "a migration writes to keyspace %s, and eviction could leave its keys incomplete; next: repeat this "
               "after kvctl migrate finish",

@@ -77,7 +77,7 @@ static int follow(struct migration *m, const struct args *a)
     if (c->phase == PHASE_FINISH) return refuse(m, "the cut-over has begun; next: kvctl migrate finish");
     bool must_be_empty = c->phase == PHASE_NONE && args_get(a, "force") == NULL;
     bool resumes = c->phase == PHASE_FOLLOW && args_get(a, "restart") == NULL;
-    code = eviction_check_migration(m);
+    if (resumes) code = eviction_check_migration(m);
     if (code == EXIT_OK && resumes) code = migration_layout_check(m);
     if (code == EXIT_OK && c->phase == PHASE_NONE) code = migration_check_preface(m);
     if (code == EXIT_OK && c->phase != PHASE_NONE) code = claim(m);
@@ -151,6 +151,7 @@ static int finish(struct migration *m, const struct args *)
     uint64_t deadlines = 0, writes = home->checkpoint.writes;
     for (struct destination *d = home + KV_DATABASE_MAX; d >= home && code == EXIT_OK; d--) {
         if (d->kv != NULL) code = destination_resume_deadlines(m, d, &deadlines);
+        if (d == home && code == EXIT_OK) code = eviction_switch(m, true);
         if (d->kv != NULL && code == EXIT_OK) code = destination_forget(m, d);
     }
     if (code != EXIT_OK) return code;
@@ -174,9 +175,9 @@ static int verify(struct migration *m, const struct args *a)
     return migration_verify(m);
 }
 
-static int check(struct migration *m, const struct args *)
+static int check(struct migration *m, const struct args *a)
 {
-    return migration_check(m);
+    return migration_check(m, args_get(a, "apply") != NULL);
 }
 
 /* ---- what they share ---- */

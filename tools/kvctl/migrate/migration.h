@@ -31,6 +31,11 @@ struct position {
 
 enum { HELLO_BYTES = 1024 };
 
+struct budget {
+    uint64_t bytes;
+    enum kv_eviction eviction; /* With KV_EVICTION_NONE, the migration leaves the budget alone. */
+};
+
 struct checkpoint {
     enum phase phase;
     uint64_t owner;     /* a random number of the running migrator; 0: it has stopped */
@@ -43,6 +48,7 @@ struct checkpoint {
     struct position positions[SOURCE_SHARDS_MAX];
     /* The libraries that this migration may replace and delete. Only the home destination has them. */
     struct library_names brought;
+    struct budget lifted[KV_DATABASE_MAX + 1]; /* for each destination; likewise only in the home */
     /* These describe a source of one shard, and only the home destination has them. */
     uint64_t written_offset; /* The stream has changed no key from here to the position. */
     uint64_t hello_count;    /* of the Sentinels' announcements in the stream */
@@ -51,7 +57,8 @@ struct checkpoint {
 
 struct destination {
     uint32_t number; /* of its database */
-    bool is_protected, evicts, has_feed;
+    bool is_protected, has_feed;
+    struct budget budget;
     struct kv *kv;   /* NULL: it is not in use */
     struct kv_buf stored;
     struct checkpoint checkpoint; /* as in `stored`; changed just before a commit */

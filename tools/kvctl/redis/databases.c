@@ -81,7 +81,8 @@ static void limits_take(const struct kv_keyspace *keyspace, struct database_limi
     out->exists = true;
     out->is_ap = keyspace->mode == KV_MODE_AP;
     out->is_protected = keyspace->is_protected;
-    out->evicts = keyspace->eviction != KV_EVICTION_NONE;
+    out->budget_bytes = kv_keyspace_budget(keyspace);
+    out->eviction = keyspace->eviction;
     out->has_feed = keyspace->feed_ms != 0;
     out->is_multivalue = keyspace->conflict == KV_CONFLICT_SIBLINGS || keyspace->conflict == KV_CONFLICT_SET;
     if (keyspace->value_bytes_max != 0) out->value_bytes_max = keyspace->value_bytes_max;

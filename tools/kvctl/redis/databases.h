@@ -1,5 +1,6 @@
 #ifndef KVCTL_DATABASES_H
 #define KVCTL_DATABASES_H
+#include "client/wire/eviction.h"
 #include "tools/kvctl/kvctl.h"
 
 /* Which keyspace stands for which numbered database of Redis, and a handle for each. Databases 0 to 15 are what
@@ -19,7 +20,9 @@ enum { CATALOG_TIMEOUT_MS = 30000 }; /* for partition 0: longer than a failover 
 
 struct database_limits {
     bool exists;
-    bool is_ap, is_protected, evicts, has_feed;
+    bool is_ap, is_protected, has_feed;
+    uint64_t budget_bytes;
+    enum kv_eviction eviction;
     bool is_multivalue; /* AP: a put adds a sibling or a member */
     uint32_t value_bytes_max;
 };

@@ -180,6 +180,7 @@ static void database_enter(struct run *run, uint32_t database)
     run->is_open = false;
     (void)snprintf(run->database_text, sizeof run->database_text, "database %u", database);
     if (run->load.code == EXIT_OK) run->load.code = databases_limits(run->l->databases, database, &run->limits);
+    if (run->l->ignores_eviction) run->limits.eviction = KV_EVICTION_NONE;
 }
 
 static bool is_listed_as_oversized(struct run *run)
@@ -214,7 +215,7 @@ static void key_begin(struct run *run, const struct rdb_item *key)
     if (key->name.size > KV_USER_KEY_BYTES_MAX || is_listed_as_oversized(run))
         key_drop(run, OBSTACLE_oversized, kv_str(""));
     else if (key->type != RDB_STRING && run->limits.is_ap) key_drop(run, OBSTACLE_ap_collections, kv_str(""));
-    else if (key->type != RDB_STRING && run->limits.evicts) key_refuse_eviction(run);
+    else if (key->type != RDB_STRING && run->limits.eviction != KV_EVICTION_NONE) key_refuse_eviction(run);
     else if (key->type != RDB_STRING) piece_begin(&run->piece, key->name, key->type);
 }
 
@@ -261,7 +262,14 @@ static void value_add(struct run *run, const struct rdb_item *given)
     struct rdb_item copy = *given, *item = &copy;
     if (item->kind == RDB_ELEMENT && item->time_ms != 0 && !field_deadline_take(run, item)) return;
     if (!item_fits(run, item)) key_drop(run, OBSTACLE_oversized, kv_str(""));
-    else if (is_part_of_string(run, item) && run->limits.evicts) key_refuse_eviction(run);
+    else if (is_part_of_string(run, item) && run->limits.eviction != KV_EVICTION_NONE) key_refuse_eviction(run);
+    if (!run->is_dropped && is_part_of_string(run, item) && item->string_bytes > run->l->longest_string_bytes) {
+        struct kv_buf name = {};
+        kv_buf_printf(&name, "database %u, key ", run->key.database);
+        output_name(&name, run->key.name);
+        text_take(&name, run->l->longest_string, LOADER_EXAMPLE_BYTES);
+        run->l->longest_string_bytes = item->string_bytes;
+    }
     if (run->is_dropped || run->l->mode == LOADER_CHECK) return;
     run->has_work_since_fill = true;
     if (run->key.type == RDB_STRING && !is_part_of_string(run, item)) {

@@ -44,6 +44,7 @@ struct loader {
     struct databases *databases;
     const char *source; /* for messages */
     enum loader_mode mode;
+    bool ignores_eviction; /* The caller turns eviction off before it stores anything. */
     uint32_t window;      /* open requests; 0: the most */
     uint64_t keys_before; /* pass over so many keys: the keys_done of an earlier run */
     /* As in struct rdb_reader. It explains its own errors. */
@@ -65,6 +66,8 @@ struct loader {
     uint64_t keys_done;       /* the keys of the file up to here are all acknowledged or left out */
     uint64_t stored, expiring, expired, bytes, tries, libraries;
     uint64_t pending_dropped; /* pending entries that are no longer in their stream */
+    uint64_t longest_string_bytes; /* of the strings that come in parts; 0: there is none */
+    char longest_string[LOADER_EXAMPLE_BYTES];
     struct {
         uint64_t count;
         char examples[LOADER_EXAMPLES][LOADER_EXAMPLE_BYTES];

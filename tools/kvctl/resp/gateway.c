@@ -4,6 +4,8 @@
 #include "client/base/host.h"
 #include "client/pool.h"
 #include "client/wire/resp.h"
+#include "server/pubsub/notify_letters.h"
+#include "tools/kvctl/access/access.h"
 #include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/resp/redis.h"
 #include "tools/kvctl/resp/reply.h"
@@ -109,12 +111,29 @@ static int node_command_run(struct kvctl *k, const struct redis_call *c)
     return node_reply_print(k, r.value);
 }
 
+static bool is_word(const struct redis_call *c, uint32_t index, const char *word)
+{
+    return strcasecmp((const char *)c->args[index].data, word) == 0;
+}
+
+/* This setting belongs to the whole cluster. */
+static int notifications_set(struct kvctl *k, struct kv_slice given)
+{
+    char letters[NOTIFY_TEXT_BYTES];
+    const char *why = notify_parse(given, letters);
+    if (why != NULL) return kvctl_usage(k, NOTIFY_SETTING ": %s", why);
+    return access_edit(k, (const char *const[]){"setting", NOTIFY_SETTING, letters[0] != 0 ? letters : ACCESS_UNSET},
+                       3);
+}
+
 int redis_gateway_run(struct kvctl *k, const struct args *a, const struct redis_call *c)
 {
     struct kv_result r;
     struct kv_buf reply = {0};
     int code = quorum_open(k, a);
     if (code != EXIT_OK) return code;
+    if (is(c, "CONFIG") && c->arg_count == 3 && is_word(c, 0, "SET") && is_word(c, 1, NOTIFY_SETTING))
+        return notifications_set(k, c->args[2]);
     if (is(c, "PING") || is(c, "ECHO")) {
         (void)kv_admin(k->kv, k->via, KV_OP_KVPING, c->args, c->arg_count, &r);
         if (c->arg_count == 0) resp_put_status(&reply, "PONG");
