@@ -219,7 +219,7 @@ bool listing_is_pending(const struct txn_listing_attempt *a)
 struct kv_reply listing_result(const struct txn_listing_attempt *a)
 {
     assert(a->stage == STAGE_IDLE);
-    return (struct kv_reply){.err = a->err, .detail = kv_str(a->detail)};
+    return (struct kv_reply){.err = a->err, .phase = KV_PHASE_READ, .detail = kv_str(a->detail)};
 }
 
 const struct txn_id *listing_lock_id(const struct txn_listing_attempt *a)

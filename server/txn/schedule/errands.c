@@ -51,8 +51,9 @@ static void take_listing(struct txn_member *m, const struct kv_reply *reply)
         (void)snprintf(why, sizeof why, "transaction asks for more than %s of answers",
                        limit_text(server_limits.txn_read_bytes).text);
     if (err == KV_TOO_BIG || reply->err == KV_CONDITION) txn_member_refuse(m, err, why);
+    else if (err == KV_NO_MEMORY) txn_member_fail(m, (struct kv_reply){.err = KV_BUSY});
     else if (err != KV_OK)
-        txn_member_fail(m, (struct kv_reply){.err = err == KV_NO_MEMORY ? KV_BUSY : err, .detail = reply->detail});
+        txn_member_fail(m, (struct kv_reply){.err = err, .phase = reply->phase, .detail = reply->detail});
 }
 
 static void listed(struct request *r, const struct kv_reply *reply)
