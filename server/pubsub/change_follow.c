@@ -120,7 +120,7 @@ static void poll_send(struct worker *w, struct source *s)
     }
     r->body = (struct kv_request){.op = KV_OP_KVRELAY, .args = args, .arg_count = 3, .keyspace = KV_KEYSPACE_DEFAULT};
     r->partition = UINT32_MAX;
-    request_adopt_deadline(r, env_now_ns(w->env) + KV_MS(CHANGES_DEADLINE_MS));
+    request_set_timeout(r, KV_MS(CHANGES_DEADLINE_MS));
     r->done = polled;
     r->owner = s;
     r->owner_id = s->poll;
