@@ -45,7 +45,7 @@ allow() {
     server/*)      echo 'client/|server/|raft/raft\.h|storage/|peer\.pb-c\.h' ;;
     tools/check/*) echo 'client/base/|tools/check/' ;;
     tools/docs/*)  echo 'client/base/|server/protocol/resp/gate_resp(_unsupported)?\.h' ;;
-    tools/kvctl/resp/*) echo 'client/|tools/kvctl/|server/protocol/resp/gate_resp(_unsupported)?\.h' ;;
+    tools/kvctl/resp/*) echo 'client/|tools/kvctl/|server/(protocol/resp/gate_resp(_unsupported)?|pubsub/notify_letters)\.h' ;;
     # The simulator runs these three folders, so they use nothing of kvctl.
     tools/recovery/archive/*|tools/recovery/standby/*|tools/recovery/restore/*)
                    echo "client/|storage/|tools/recovery/(archive|standby|restore)/|server/($shared)\\.h" ;;

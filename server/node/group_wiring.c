@@ -60,7 +60,7 @@ static const struct group_op group_ops[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXRESOLVE] = {.execute = locks_execute_write},
     [KV_OP_TXREAD] = {.execute = locks_execute_read},
     [KV_OP_TXFETCH] = {.execute = locks_execute_read},
-    [KV_OP_TXSTATUS] = {.execute = locks_execute_read},
+    [KV_OP_TXSTATUS] = {.execute = locks_execute_read, .reads_when_retired = true},
     [KV_OP_TXPARTLOCK] = {.serve = partition_lock_serve},
     [KV_OP_TXPARTCHECK] = {.execute = partition_lock_execute_check},
     [KV_OP_TXLIST] = {.execute = locks_execute_list},

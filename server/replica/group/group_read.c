@@ -110,7 +110,7 @@ static bool read_now(struct group *g, struct request *r, enum proof proof)
         return true;
     }
     /* A retired partition keeps the records of its transactions, which locks elsewhere may still wait for. */
-    bool asks_for_record = r->body.op == KV_OP_TXSTATUS && hold_is_retired(g->descriptor.hold);
+    bool asks_for_record = hold_is_retired(g->descriptor.hold) && g->w->group_ops[r->body.op].reads_when_retired;
     if (group_hides_rows(g) && hold_refuses(g->descriptor.hold, r->body.op) && !asks_for_record) {
         if (r->is_write) request_fail(r, KV_DENIED, HOLD_READ_ONLY_WHY);
         else if (group_may_soon_show_rows(g)) request_park(r, KV_MS(2));

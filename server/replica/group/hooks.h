@@ -25,6 +25,7 @@ struct group_op {
     void (*scan)(struct group *g, struct request *r, uint32_t stale_ms);
     /* Answers a read from the applied state, or sets x->failed. */
     void (*answer)(struct group *g, struct exec *x, const struct kv_slice *args, struct kv_reply *reply);
+    bool reads_when_retired; /* A partition that a restore has replaced still answers this read. */
 };
 
 /* Transaction locks (txn/locks/locks.h). While group.is_unlocked is set, nothing is locked and nobody waits. */
