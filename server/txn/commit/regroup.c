@@ -211,6 +211,8 @@ enum commit_event do_regroup(struct coordinator *c)
     if (c->machine.mode == COMMIT_ONE_PHASE) regroup_after_one_phase(c, c->err, was_sent);
     else if (c->err == KV_CONFLICT || c->err == KV_NOT_FOUND) regroup_after_conflict(c);
     else regroup_after_error(c, c->err);
+    /* A batch without members cannot be evicted, so clients would be closed to make room for its unsent effects. */
+    if (c->machine.state == COMMIT_ABORTING) txn_workspace_drop_data(&c->space);
     coordinator_release(c);
     return ON_NONE;
 }
