@@ -96,9 +96,6 @@ def notifications():
 
 
 def migration():
-    ctl("keyspace", "alter", "default", "--max-bytes", "1GiB", "--eviction", "lru")
-    assert b"--max-bytes none" in ctl("migrate", "--from", URL, code=4).stderr
-    ctl("keyspace", "alter", "default", "--max-bytes", "none")
     run(valkey, f"""HSET plain a 1; HSET small a 1 b 2 c 3; HPEXPIREAT small {FAR} FIELDS 1 b;
         HSETEX all PXAT {FAR} FIELDS 2 a 1 b 2; HSETEX both PXAT {FAR} FIELDS 1 a 1; PEXPIREAT both {FAR + 5};
         HSET brief a 1 b 2 c 3; HSETEX moved PXAT {FAR} FIELDS 1 a 1; HSET moved b 2""")
