@@ -111,6 +111,20 @@ static void run_until_marked(void)
     ck_assert(is_marked());
 }
 
+/* Restarts the follower after the leader has released the log that it lacks. A transfer would keep that log, so the
+ * follower first gets time to finish any. */
+static void outrun_follower(void)
+{
+    struct raft_status status;
+    run(3000);
+    cluster_crash(cluster, follower, SIM_KILL);
+    uint64_t stopped = replica(leader)->applied;
+    ck_assert(write_rows(leader, ROWS));
+    raft_status(replica(leader)->raft, sim_now_ns(sim), &status);
+    ck_assert_uint_gt(status.compacted, stopped);
+    ck_assert(cluster_start(cluster, follower));
+}
+
 /* The follower dies in the middle of an install, its mark on the disk, and is there again. */
 static void interrupt_install(void)
 {
@@ -122,9 +136,7 @@ static void interrupt_install(void)
 START_TEST(its_vote_counts)
 {
     begin((uint64_t)_i);
-    cluster_crash(cluster, follower, SIM_KILL);
-    ck_assert(write_rows(leader, ROWS)); /* and the log behind which it stopped is gone */
-    ck_assert(cluster_start(cluster, follower));
+    outrun_follower();
     interrupt_install();
     cluster_crash(cluster, leader, SIM_KILL); /* for good */
     ck_assert(replica(follower)->rowless);
@@ -174,9 +186,7 @@ START_TEST(a_failed_install_is_repeated_without_a_restart)
 {
     char why[256];
     begin((uint64_t)_i);
-    cluster_crash(cluster, follower, SIM_KILL);
-    ck_assert(write_rows(leader, ROWS));
-    ck_assert(cluster_start(cluster, follower));
+    outrun_follower();
     run_until_marked();
     raft_id id = replica(follower)->replica;
     struct disk_sim *disk = cluster_disk(cluster, follower);
