@@ -638,7 +638,7 @@ START_TEST(copied_files_do_not_outvote_acknowledged_writes)
             uint64_t applied;
             wait_seconds(5);
             ck_assert_uint_eq(cluster_leaders(cluster, &applied), 0);
-            ck_assert_str_eq(copied_wait(cluster_worker(cluster, 3)).peers, "node 1");
+            ck_assert(strcmp(copied_wait(cluster_worker(cluster, 3)).peers, "node 1") == 0);
             ck_assert_ptr_nonnull(strstr(ask(3, "KVDOCTOR"), "copy_waits"));
             cluster_crash(cluster, 3, SIM_KILL);
             ck_assert(cluster_start(cluster, 3));
