@@ -11,7 +11,9 @@ addresses=127.0.0.1:$N,127.0.0.2:$N,127.0.0.3:$N runs=0
 client() { /usr/bin/python3 tests/e2e/compat_client.py "$1" "$P" "${2:-1}"; } # VERB [ARGUMENT]
 compared() { cat "$T"/c/node-?/log | grep -c 'scrub .*answers=3'; }
 compared_beyond() { [ "$(compared)" -gt "$1" ]; }
-users() { "$1" user list -o json; } # PROGRAM
+users() { # PROGRAM; the release lacks two attributes, which must have their defaults
+    "$1" user list -o json | jq -c '.users[] |= ({enabled: true, rules: null} + . | to_entries | sort | from_entries)'
+}
 level() { kvctl upgrade status -o json | jq .level; }
 events() { # PROGRAM
     "$1" watch --keyspace ranged --cursor "$cursor" --prefix first/ --no-wait -o json 2>/dev/null |
@@ -154,13 +156,13 @@ kill -TERM $counter $teller
 wait $counter || die "a client of the release failed meanwhile"
 wait $teller || die "a transaction had a wrong reply"
 [ "$(cat "$T/counts")" -gt 0 ] || die "the client did not count"
-has_acknowledged_writes() { # WHERE
+has_acknowledged_writes() { # WHERE PROGRAM
     expect "$1: each increment took effect once" "$(cat "$T/counts")" \
-        "$(old_kvctl scan --prefix count -o json | jq -s 'map(.value | tonumber) | add')"
+        "$("$2" scan --prefix count -o json | jq -s 'map(.value | tonumber) | add')"
     client audit <"$T/transfers" || die "$1: the transactions across partitions"
     echo "ok: $1: $(transferred) transactions across partitions"
 }
-has_acknowledged_writes "the cluster"
+has_acknowledged_writes "the cluster" old_kvctl
 expect "the partitions that they have crossed" 2 "$(kvctl keyspace show bank -o json | jq '.ranges | length')"
 archive_catches_up "in the end"
 kill -TERM $archiver
@@ -185,7 +187,10 @@ new_cluster cluster
 old_kvctl backup restore "$T/old_kvctl-released" 2>"$T/err" && die "the old kvctl restores into a finalized cluster"
 grep -q 'next: use kvctl' "$T/err" || die "the old kvctl is not told why: $(cat "$T/err")"
 kvctl backup restore "$T/archive" >/dev/null || die "the archive does not restore"
-has_acknowledged_writes "the restored archive"
+# As the changelog says, the release's client cannot scan a restored `default`. It must not find the replaced keys.
+old_kvctl scan >/dev/null 2>"$T/err" && die "the old kvctl scans the keys that the restore has replaced"
+grep -q 'a restore has replaced it' "$T/err" || die "the old kvctl is not told why: $(cat "$T/err")"
+has_acknowledged_writes "the restored archive" kvctl
 # The archive saves AP keyspaces only once an hour.
 grep '^default \|^ranged ' "$T/want" >"$T/logged"
 client dump | grep '^default \|^ranged ' | cmp - "$T/logged" || die "the archive restores other data"
@@ -198,7 +203,11 @@ restores() { # cluster|old_cluster|unfinalized_cluster PROGRAM MAKER WHEN
 }
 restores cluster kvctl kvctl released
 restores cluster kvctl old_kvctl upgraded
-restores unfinalized_cluster old_kvctl old_kvctl released
+# The release's kvctl restores by copying rows, which only the release's nodes do.
+new_cluster unfinalized_cluster
+old_kvctl backup restore "$T/old_kvctl-released" >/dev/null 2>"$T/err" && die "the old kvctl restores into new nodes"
+grep -q 'next: use the new kvctl' "$T/err" || die "the old kvctl is not told why: $(cat "$T/err")"
+restores unfinalized_cluster kvctl old_kvctl released
 restores cluster kvctl kvctl finalized
 restores old_cluster kvctl kvctl one-upgraded
 cluster down >/dev/null || die "down"
