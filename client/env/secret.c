@@ -93,10 +93,9 @@ static enum kv_err system_fault(const char *path, int code, char *why, size_t wh
     return code == EISDIR ? KV_MALFORMED : KV_IO;
 }
 
-static enum kv_err file_check(int fd, const char *path, const struct secret_format *format, char *why, size_t why_size)
+static enum kv_err file_check(struct stat st, const char *path, const struct secret_format *format, char *why,
+                              size_t why_size)
 {
-    struct stat st;
-    if (fstat(fd, &st) != 0) return system_fault(path, errno, why, why_size);
     if (format->is_regular && !S_ISREG(st.st_mode)) {
         (void)snprintf(why, why_size, "%s: not a file", path);
         return KV_MALFORMED;
@@ -129,9 +128,13 @@ enum kv_err secret_load(const char *path, const struct secret_format *format, st
     *out = (struct secret){};
     int fd = open(path, O_RDONLY | O_CLOEXEC | (format->is_regular ? O_NONBLOCK : 0));
     if (fd < 0) return system_fault(path, errno, why, why_size);
-    enum kv_err err = file_check(fd, path, format, why, why_size);
+    struct stat st = {};
+    enum kv_err err =
+        fstat(fd, &st) == 0 ? file_check(st, path, format, why, why_size) : system_fault(path, errno, why, why_size);
+    bool is_smaller = S_ISREG(st.st_mode) && (uint64_t)st.st_size < format->bytes_max;
+    size_t capacity = (is_smaller ? (size_t)st.st_size : format->bytes_max) + MARGIN_BYTES;
     if (err == KV_OK) {
-        out->memory_bytes = format->bytes_max + MARGIN_BYTES;
+        out->memory_bytes = capacity;
         out->memory = malloc(out->memory_bytes);
         int code = out->memory == nullptr ? ENOMEM : file_read(fd, out);
         if (code != 0) err = system_fault(path, code, why, why_size);
@@ -139,7 +142,11 @@ enum kv_err secret_load(const char *path, const struct secret_format *format, st
     (void)close(fd);
     if (err != KV_OK) return err;
     out->memory_bytes = out->text.size + 1;
-    if (out->memory_bytes == format->bytes_max + MARGIN_BYTES) {
+    if (out->memory_bytes == capacity && is_smaller) {
+        (void)snprintf(why, why_size, "%s: the file grew while it was read", path);
+        return KV_IO;
+    }
+    if (out->memory_bytes == capacity) {
         (void)snprintf(why, why_size, "%s: the %s is over %zu bytes", path, format->noun, format->bytes_max);
         return KV_TOO_BIG;
     }
