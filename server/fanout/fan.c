@@ -103,6 +103,10 @@ static void part_done(struct request *r, const struct kv_reply *reply)
     if (f->op == KV_OP_KVAWAIT) {
         fan_ack_take(f, reply);
     } else if (reply->err != KV_OK) {
+        if (f->err == KV_OK && f->parent != NULL) { /* The error names the place where the first part has failed. */
+            f->parent->phase = reply->phase;
+            f->parent->partition = reply->partition;
+        }
         if (f->err == KV_OK) f->err = reply->err;
         if (reply->applied == KV_APPLIED_MAYBE) f->applied = KV_APPLIED_MAYBE;
         if (f->detail[0] == '\0' && reply->detail.size > 0)

@@ -15,7 +15,7 @@ enum {
 static void look_for_pause(struct worker *w, uint64_t now_ns)
 {
     struct node_patience *s = &w->routing->patience;
-    if (now_ns > s->looked_ns + w->config->raft_election) s->resumed_ns = now_ns;
+    if (now_ns > s->looked_ns + w->config->raft_election) s->resumed_ns = s->disturbed_ns = now_ns;
     s->looked_ns = now_ns;
 }
 

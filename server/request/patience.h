@@ -8,7 +8,7 @@
  *   (1) after a pause of this process, as if they had begun when it resumed;
  *   (2) while this node is out of touch, until it is back or cut off (reach.h);
  *   (3) while their partition has a majority within reach, but no leader;
- *   (4) for a few seconds after that, or after a link was lost, until the failed node's locks are recovered.
+ *   (4) for a few seconds after that, after a pause, or after a link was lost, until abandoned locks are recovered.
  *
  * They do not wait for a partition that has lost its majority, nor longer than a few times resp.deadline, nor until a
  * write's dedup record may be gone. Nor does a write whose client has left. */
@@ -16,7 +16,7 @@ struct partition;
 
 struct node_patience { /* routing.patience */
     uint64_t looked_ns, resumed_ns;
-    uint64_t disturbed_ns; /* the last election or lost link; 0: none */
+    uint64_t disturbed_ns; /* The last election, pause or loss of a link was at this time, or it is 0. */
     uint32_t link_count;
 };
 

@@ -4,12 +4,18 @@
 #include "server/cluster/map.h"
 #include "server/cluster/net/peer.h"
 #include "server/core/archive_clock.h"
-#include "server/request/request.h"
+#include "server/request/request_impl.h"
 
 /* This file sends requests to other nodes, and takes their replies. */
 
 /* A forwarded write carries an idempotency key, so it may be sent again. KVFLUSH and the writes of AP keyspaces leave
  * no dedup record, so they fail instead. So does a question to that very node. */
+bool peer_may_resend(const struct request *r)
+{
+    if (kv_op_has(r->body.op, KV_CMD_NO_RESEND) || kv_op_info(r->body.op)->kind == KV_OP_KIND_A) return false;
+    return r->plan != PLAN_QUORUM || !r->is_write;
+}
+
 void peer_forwards_park(struct worker *w, uint32_t node)
 {
     struct peer_forwards *forwards = peer_forwards(w->peers, node);
@@ -24,11 +30,8 @@ void peer_forwards_park(struct worker *w, uint32_t node)
         if (r->is_write) request_doubt(r);
         session_settle(r, false);
         if (request_is_anywhere(r)) kv_choice_forgotten(&forwards->choice);
-        if (kv_op_has(r->body.op, KV_CMD_NO_RESEND)) request_fail(r, KV_UNAVAILABLE, "the link to the leader broke");
-        else if (kv_op_info(r->body.op)->kind == KV_OP_KIND_A) request_fail(r, KV_UNAVAILABLE, nullptr);
-        else if (r->plan == PLAN_QUORUM && r->is_write)
-            request_fail(r, KV_UNAVAILABLE, "the link to the coordinating node broke");
-        else request_park(r, KV_MS(20));
+        if (peer_may_resend(r)) request_park(r, KV_MS(20));
+        else request_fail(r, KV_UNAVAILABLE, r->is_write ? "the link to the node that runs it broke" : nullptr);
     }
     kv_map_free(&old);
 }
@@ -69,7 +72,7 @@ static void answered(struct worker *w, uint32_t node, struct request *r, struct 
     if (refuses && request_is_anywhere(r)) r->reason = PLAN_REPLICA_DECLINED;
     order_note_reply(r, reply);
     if (refuses) leader_doubted(w, node, r->partition);
-    if (refuses && r->is_write) request_attempt_refused(r);
+    if (reply->err != KV_OK && reply->applied == KV_APPLIED_NO) request_attempt_refused(r);
     bool is_told = r->body.pinned && reply->err == KV_WRONG_SHARD; /* A sender that named the partition retries. */
     if (reply->err != KV_OK) map_learn_leader(w, r->partition, reply->leader);
     if (refuses && !is_told) {

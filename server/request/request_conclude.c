@@ -6,7 +6,7 @@
  *
  * (1) It has proved too large for one entry or transaction, and the planner makes it a large command.
  * (2) It is a read whose result the order of its connection does not allow to be used (order_read.c).
- * (3) It has timed out without effect during a failover, and is patient (patience.h). */
+ * (3) It has timed out during a failover or a pause, is patient (patience.h), and may be repeated. */
 enum { RESTART_MS = 20 };
 
 /* (1). The large command starts directly, since the refusal may have reserved its keys. A member of a pipeline's batch
@@ -22,22 +22,28 @@ static bool continues_as_large(struct request *r, const struct kv_reply *refusal
     return r->w->routers->large(r, refusal);
 }
 
+/* Returns whether another attempt can neither repeat the request's effect nor break the order of its connection. */
+static bool may_repeat(const struct request *r, const struct kv_reply *reply)
+{
+    if (r->state == REQUEST_FORWARDED && peer_may_resend(r)) return true;
+    if (reply->applied != KV_APPLIED_NO || (r->memory == nullptr && r->body.arg_count > 0)) return false;
+    if (!r->is_write && !plan_is_pipelined(r->reason)) return true;
+    bool is_later_call = r->command != nullptr && !request_is_first_call(r); /* Its transaction decides. */
+    return !request_may_have_applied(r) && !is_later_call && !order_may_be_overtaken(r);
+}
+
 /* (3). Such a request may time out where its deadline cannot be moved: on another node, or in a subrequest. */
 static bool restarts(struct request *r, const struct kv_reply *reply)
 {
     struct worker *w = r->w;
     uint64_t now_ns = env_now_ns(w->env);
     bool is_timeout = reply->err == KV_UNAVAILABLE || reply->err == KV_BUSY;
-    if (!is_timeout || reply->applied != KV_APPLIED_NO || now_ns < r->patient_ns + w->config->resp_deadline / 2)
-        return false;
-    if (r->plan == PLAN_LARGE || r->is_admitted || r->body.hops > 0) return false;
-    if ((r->is_write || plan_is_pipelined(r->reason)) &&
-        (request_may_have_applied(r) || !request_is_first_call(r) || order_may_be_overtaken(r)))
-        return false;
-    if (r->memory == nullptr && r->body.arg_count > 0) return false;
+    if (!is_timeout || now_ns < r->patient_ns + w->config->resp_deadline / 2) return false;
+    if (r->plan == PLAN_LARGE || r->is_admitted || r->body.hops > 0 || !may_repeat(r, reply)) return false;
     if (kv_op_info(r->body.op)->kind == KV_OP_KIND_A || w->handlers[r->body.op].start != nullptr) return false;
     bool has_failed_in_parts = r->state == REQUEST_ROUTING; /* The parts have had their own patience. */
     if (has_failed_in_parts ? !patience_was_paused(w, r->patient_ns) : !request_is_patient_still(r)) return false;
+    if (r->is_in_flight) request_doubt(r);
     deadline_report(r, DEADLINE_RETRIED, now_ns);
     request_park(r, KV_MS(RESTART_MS));
     return true;
@@ -45,9 +51,10 @@ static bool restarts(struct request *r, const struct kv_reply *reply)
 
 static bool is_retried(struct request *r, struct kv_reply *reply)
 {
+    bool has_failed = reply->err != KV_OK && reply->applied != KV_APPLIED_YES;
     if (reply->err == KV_TOO_BIG && continues_as_large(r, reply)) return true;
     if (order_repeats_read(r, reply)) return true;
-    return reply->err != KV_OK && r->patient_ns != 0 && restarts(r, reply);
+    return has_failed && r->patient_ns != 0 && restarts(r, reply);
 }
 
 /* A delayed reply does not hold up the next commands of its connection. */

@@ -20,6 +20,7 @@ enum route_choice request_locate(struct request *r, const struct kv_key_rule *ru
 void request_route(struct request *r, struct partition *p);   /* `p` is nullptr if the partition is not known. */
 bool request_collect(struct request *r, struct partition *p); /* Returns false if it must be routed at once. */
 void request_uncollect(struct request *r);
+bool peer_may_resend(const struct request *r); /* Returns whether a sending with an unknown outcome may be repeated. */
 size_t request_args_bytes(const struct request *r);
 void request_args_move(struct request *r, void *memory); /* `memory` has request_args_bytes(). */
 /* Copies the reply, to finish the request with it later. Returns false if memory is short. */

@@ -484,6 +484,11 @@ void batcher_tick(struct txn_scheduler *s, uint64_t now_ns)
     struct txn_state *state = s->w->txn;
     for (int i = 0; i < 2; i++) s->load[i] -= (s->load[i] + 15) / 16;
     if (now_ns >= state->stalled_until_ns) kv_map_free(&state->stalled);
+    kv_list_each(at, &s->queue)
+    {
+        struct txn_member *m = &transaction_at(at)->member;
+        if (patience_was_paused(s->w, m->patient_ns)) txn_member_begin_wait(m); /* A pause is not part of its wait. */
+    }
     if (!kv_list_is_empty(&s->queue) || !kv_list_is_empty(&s->stations)) txn_note_news(s->w);
 }
 

@@ -92,6 +92,8 @@ static const struct {
     {"DEL a b c\n", ":0\r\n"},
     {"MGET a b c\n", "*3\r\n$-1\r\n$-1\r\n$-1\r\n"},
     {"DBSIZE\n", ":0\r\n"},
+    {"FLUSHDB\n", "+OK\r\n"},
+    {"INCR a\nGET a\nINCR a\n", ":1\r\n$1\r\n1\r\n:2\r\n"},
     {"GET a\n", "$-1\r\n"}};
 enum { KINDS_OF_COMMANDS = sizeof kinds / sizeof kinds[0] };
 
@@ -108,6 +110,47 @@ START_TEST(no_kind_of_command_fails_for_a_paused_leader)
     run_ms(_i < KINDS_OF_COMMANDS ? 19995 : 1995);
     hold_links(leader, false);
     expect(c, kinds[_i % KINDS_OF_COMMANDS].replies);
+    end();
+}
+END_TEST
+
+static void pause_all(uint64_t duration_ns)
+{
+    for (uint32_t node = 1; node <= 3; node++) sim_host_pause(cluster_host(cluster, node), duration_ns);
+}
+
+/* All nodes stop at once, as on one stalled machine. The leader has the command, but no follower has its entry. */
+START_TEST(no_kind_of_command_fails_for_a_pause_of_all_nodes)
+{
+    begin(NULL);
+    uint32_t leader = leader_of("a");
+    struct client *c = connect_to(leader % 3 + 1);
+    for (uint32_t node = 1; node <= 3; node++)
+        if (node != leader) sim_link_block(sim, cluster_host(cluster, leader), cluster_host(cluster, node));
+    say(c, kinds[_i % KINDS_OF_COMMANDS].commands);
+    run_ms(5);
+    uint64_t pause_ms = _i < KINDS_OF_COMMANDS ? 3000 : 20000;
+    pause_all(KV_MS(pause_ms));
+    run_ms(pause_ms + 1);
+    hold_links(leader, false);
+    expect(c, kinds[_i % KINDS_OF_COMMANDS].replies);
+    end();
+}
+END_TEST
+
+/* The flush waits for the MSET's lock on its own node. The loop index chooses the node. */
+START_TEST(a_flush_behind_a_lock_outlasts_a_pause_of_all_nodes)
+{
+    begin(NULL);
+    struct client *writer = connect_to(1), *flusher = connect_to((uint32_t)_i + 1);
+    say(writer, "MSET a 1 b 2 c 3\n");
+    run_us(1000);
+    say(flusher, "FLUSHDB\n");
+    run_us(1000);
+    pause_all(KV_SECONDS(3));
+    run_ms(3000);
+    expect(writer, "+OK\r\n");
+    expect(flusher, "+OK\r\n");
     end();
 }
 END_TEST
@@ -288,6 +331,21 @@ START_TEST(one_failure_gives_no_error_and_repeats_nothing)
 }
 END_TEST
 
+START_TEST(a_pause_of_all_nodes_gives_no_error_and_repeats_nothing)
+{
+    uint32_t round = (uint32_t)_i;
+    begin(NULL);
+    memset(crowd_sent, 0, sizeof crowd_sent);
+    for (uint32_t i = 0; i < CROWD; i++) (void)connect_to(i % 3 + 1);
+    crowd_run(20000 + round * 1400, 0);
+    uint64_t pause_ms = round % 2 == 0 ? 3000 : 15000;
+    pause_all(KV_MS(pause_ms));
+    run_ms(pause_ms);
+    crowd_audit(0, 0);
+    end();
+}
+END_TEST
+
 /* Transactions end on the node until it closes its links. What they still had to send must not hold it up. */
 START_TEST(a_planned_stop_waits_for_no_deadline)
 {
@@ -431,10 +489,13 @@ int main(void)
     tcase_add_test(t, a_write_does_not_outlast_both_its_deadline_and_its_client);
     tcase_add_loop_test(t, a_deposed_leader_routes_its_clients_writes_again, 0, 12);
     tcase_add_loop_test(t, no_kind_of_command_fails_for_a_paused_leader, 0, 2 * KINDS_OF_COMMANDS);
+    tcase_add_loop_test(t, no_kind_of_command_fails_for_a_pause_of_all_nodes, 0, 2 * KINDS_OF_COMMANDS);
+    tcase_add_loop_test(t, a_flush_behind_a_lock_outlasts_a_pause_of_all_nodes, 0, 3);
     tcase_add_test(t, a_node_that_is_cut_off_refuses_what_it_has_not_sent);
     tcase_add_loop_test(t, a_paused_node_learns_the_outcome_of_a_script_that_it_forwarded, 0, 2);
     tcase_add_test(t, a_connection_that_stays_is_not_told_to_repeat);
     tcase_add_loop_test(t, one_failure_gives_no_error_and_repeats_nothing, 0, unit_sized(9, 72));
+    tcase_add_loop_test(t, a_pause_of_all_nodes_gives_no_error_and_repeats_nothing, 90, unit_sized(95, 100));
     tcase_add_loop_test(t, a_planned_stop_waits_for_no_deadline, unit_sized(9, 0), 12);
     tcase_add_loop_test(t, a_resent_script_publishes_once, 0, 2);
     tcase_add_test(t, the_master_changes_only_when_it_fails);
