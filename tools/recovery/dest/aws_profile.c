@@ -1,9 +1,10 @@
 #include "tools/recovery/dest/aws_profile.h"
 
 #include <ctype.h>
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+
+#include "client/env/secret.h"
 
 const char *aws_variable(const char *name)
 {
@@ -16,25 +17,6 @@ static struct kv_slice trimmed(struct kv_slice text)
     while (text.size > 0 && isspace(text.data[0])) text = kv_slice(text.data + 1, text.size - 1);
     while (text.size > 0 && isspace(text.data[text.size - 1])) text.size--;
     return text;
-}
-
-int aws_file_read(const char *path, struct kv_buf *out)
-{
-    kv_buf_clear(out);
-    uint8_t *bytes = kv_buf_reserve(out, AWS_FILE_BYTES_MAX + 1);
-    if (bytes == NULL) return ENOMEM;
-    FILE *f = fopen(path, "rbe");
-    if (f == NULL) return errno;
-    struct kv_slice text = kv_slice(bytes, fread(bytes, 1, AWS_FILE_BYTES_MAX + 1, f));
-    int error = ferror(f) ? errno : text.size > AWS_FILE_BYTES_MAX ? EFBIG : 0;
-    (void)fclose(f);
-    if (error != 0) return error;
-    if (text.size >= 3 && memcmp(text.data, "\xef\xbb\xbf", 3) == 0) text = kv_slice(text.data + 3, text.size - 3);
-    text = trimmed(text);
-    memmove(bytes, text.data, text.size);
-    kv_buf_commit(out, text.size);
-    kv_buf_append_u8(out, 0);
-    return 0;
 }
 
 struct reading {
@@ -89,25 +71,28 @@ static void line_read(struct reading *r, struct kv_slice whole)
 #undef X
 }
 
-/* A service often cannot enter its home directory, so only a file that a variable names must be readable. */
+/* A service often cannot enter its home directory, so only a file that a variable names must be accessible. */
 static enum kv_err file_parse(struct dest *d, struct reading *r, const char *variable, const char *default_name)
 {
-    char in_home[PATH_MAX];
+    static const struct secret_format format = {
+        .noun = "file of profiles", .bytes_max = AWS_FILE_BYTES_MAX, .has_lines = true};
+    char in_home[PATH_MAX], why[256];
     const char *given = aws_variable(variable), *home = aws_variable("HOME");
     if (given == NULL && home == NULL) return KV_OK;
     if (given == NULL) (void)snprintf(in_home, sizeof in_home, "%s/.aws/%s", home, default_name);
-    struct kv_buf text = {0};
-    int error = aws_file_read(given != NULL ? given : in_home, &text);
+    struct secret file;
+    enum kv_err err = secret_load(given != NULL ? given : in_home, &format, &file, why, sizeof why);
     r->is_inside = false;
-    for (const char *line = error == 0 ? (const char *)text.data : ""; *line != '\0';) {
+    for (const char *line = err == KV_OK ? (const char *)file.text.data : ""; *line != '\0';) {
         size_t size = strcspn(line, "\n");
         line_read(r, kv_slice(line, size));
         line += size + (line[size] != '\0');
     }
-    kv_buf_free(&text);
+    secret_free(&file);
     if (r->has_failed) return dest_fail(d, KV_NO_MEMORY, "", "out of memory");
-    if (error == 0 || error == ENOENT || given == NULL) return KV_OK;
-    return dest_fail(d, KV_BAD_ARGUMENT, "", "%s=%s: %s", variable, given, strerror(error));
+    bool is_out_of_reach = given == NULL && (err == KV_DENIED || err == KV_IO);
+    if (err == KV_OK || err == KV_NOT_FOUND || is_out_of_reach) return KV_OK;
+    return dest_fail(d, KV_BAD_ARGUMENT, "", "%s", why);
 }
 
 enum kv_err aws_profile_read(struct dest *d, struct kv_arena *arena, struct aws_profile *out)

@@ -30,7 +30,5 @@ struct aws_profile { /* NULL: the key is missing or empty */
 enum kv_err aws_profile_read(struct dest *d, struct kv_arena *arena, struct aws_profile *out);
 
 enum { AWS_FILE_BYTES_MAX = 1 << 20 };
-/* Replaces `out` with the file, without blanks at its ends, and followed by a NUL. Returns 0 or an errno. */
-int aws_file_read(const char *path, struct kv_buf *out);
 const char *aws_variable(const char *name); /* NULL: it is unset or empty */
 #endif

@@ -61,4 +61,31 @@ START_TEST(credentials_come_only_from_a_given_address)
 }
 END_TEST
 
-UNIT_MAIN("kvctl_s3_address", variables_have_the_precedence_of_aws, credentials_come_only_from_a_given_address)
+static const char *url_with_config(const char *text, size_t size)
+{
+    char path[] = "/tmp/kvd-aws-config-XXXXXX";
+    int fd = mkstemp(path);
+    ck_assert(fd >= 0 && write(fd, text, size) == (ssize_t)size && close(fd) == 0);
+    setenv("AWS_CONFIG_FILE", path, 1);
+    const char *url = url_of("s3://b");
+    (void)unlink(path);
+    return url;
+}
+
+START_TEST(a_profile_is_read_whole_or_refused)
+{
+    static const char saved[] = "\xef\xbb\xbf[default]\r\nregion = eu-west-1";
+    static const char wide[] = "\xff\xfe[\0d\0e\0f\0a\0u\0l\0t\0]\0";
+    static const char cut[] = "[default]\n\0region = eu-west-1\n";
+    ck_assert_int_eq(clearenv(), 0);
+    setenv("AWS_ACCESS_KEY_ID", "key", 1);
+    setenv("AWS_SECRET_ACCESS_KEY", "secret", 1);
+    ck_assert_str_eq(url_with_config(saved, sizeof saved - 1), "https://b.s3.eu-west-1.amazonaws.com/");
+    ck_assert_str_eq(url_with_config("", 0), "https://b.s3.us-east-1.amazonaws.com/");
+    ck_assert_ptr_nonnull(strstr(url_with_config(wide, sizeof wide - 1), "is UTF-16"));
+    ck_assert_ptr_nonnull(strstr(url_with_config(cut, sizeof cut - 1), "NUL bytes"));
+}
+END_TEST
+
+UNIT_MAIN("kvctl_s3_address", variables_have_the_precedence_of_aws, credentials_come_only_from_a_given_address,
+          a_profile_is_read_whole_or_refused)
