@@ -203,7 +203,6 @@ def compare_log():
 
 
 admins = [Redis(1), Redis(VALKEY)]
-both("ACL", "SETUSER", "default", "on", "nopass")  # Otherwise kvd refuses anonymous clients once a user can log in.
 CATEGORIES = [name.decode() for name in admins[1]("ACL", "CAT")]
 NAMES = sorted(name.decode() for name in admins[1]("COMMAND", "LIST"))
 SUPPORTED_BY_VALKEY = {name.encode() for name in NAMES}

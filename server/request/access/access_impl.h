@@ -143,7 +143,7 @@ void rules_forget(struct access_state *a); /* Call it whenever the table is repl
 bool rules_permit_transaction(struct admission *a, uint32_t keyspace, struct kv_slice encoded, bool may_run_scripts);
 
 /* set_user.c */
-void set_user_start(struct request *r);
+void set_user_start(struct request *r, const struct access_caller *caller);
 void set_user_tick(struct access_state *a, uint64_t now_ns);
 void set_user_free(struct access_state *a);
 

@@ -158,7 +158,7 @@ static void admit(struct request *r, struct audit_actor actor, bool counts, bool
     if (!access_view_begin(r, actor.caller)) return;
     if (need.audit != AUDIT_NEVER && !audit_request(r, actor, need.audit)) return;
     if (r->body.op == KV_OP_TXN) owner_start(r, actor.caller);
-    else if (need_changes_users(&r->body)) set_user_start(r);
+    else if (need_changes_users(&r->body)) set_user_start(r, actor.caller);
     else request_start(r);
 }
 

@@ -24,8 +24,9 @@ struct change {
     enum { STAGE_WAITING, STAGE_BUILDING, STAGE_SENT, STAGE_CONFIRMING } stage;
     uint64_t version; /* STAGE_WAITING needs a table of at least this version; STAGE_CONFIRMING has made it. */
     uint64_t confirm_ns;
-    int64_t deleted_count; /* It is -1 for SETUSER. */
-    /* During STAGE_BUILDING, the rest belongs to another thread. */
+    int64_t deleted_count; /* The count is -1 for SETUSER. */
+    bool is_anonymous;     /* The client has not logged in. */
+    /* During STAGE_BUILDING, the fields below belong to another thread. */
     struct env_work work;
     struct acl_patch patch;
     struct kv_buf why;
@@ -109,6 +110,23 @@ static void build(struct env_work *work)
     c->is_built = acl_patch_set_user(&c->patch, c->user, c->words + 1, c->word_count - 1, &c->why);
 }
 
+/* Begins a patch of the user `default` with what anonymous clients have in a cluster without passwords. */
+static void begin_anonymous_user(struct change *c)
+{
+    if (!acl_patch_begin_user(&c->patch, &c->a->table, USER_DEFAULT)) return;
+    acl_patch_put(&c->patch, (struct access_row){ACCESS_ROW_USER, {USER_DEFAULT, ACCESS_NO_PASSWORD}});
+    acl_patch_put(&c->patch, (struct access_row){ACCESS_ROW_GRANT, {USER_DEFAULT, ACCESS_ALL, "admin"}});
+}
+
+/* The cluster's first password ends the rights of anonymous clients. In Redis a new user leaves `default` alone, so an
+ * anonymous client that sets this password keeps its rights, and can go on to set up the other users. */
+static void spare_anonymous_clients(struct change *c)
+{
+    const struct access_row *user = access_table_find(&c->patch.table, ACCESS_ROW_USER, c->user, nullptr);
+    if (c->is_anonymous && !access_has_passwords(c->a->w) && strcmp(user->words[1], ACCESS_NO_LOGIN) != 0)
+        begin_anonymous_user(c);
+}
+
 static void built(struct env_work *work)
 {
     struct change *c = container_of(work, struct change, work);
@@ -117,6 +135,7 @@ static void built(struct env_work *work)
         return;
     }
     c->a->is_hashing = false;
+    if (c->is_built) spare_anonymous_clients(c);
     if (c->is_built && c->request != nullptr) send_patch(c);
     else refuse(c, kv_buf_slice(&c->why));
 }
@@ -135,13 +154,9 @@ static void begin_setting(struct change *c)
         refuse(c, kv_str("A user's name is a letter, then letters, digits, - _ . up to 64 bytes"));
         return;
     }
-    (void)acl_patch_begin_user(&c->patch, &c->a->table, c->user);
-    if (strcmp(c->user, USER_DEFAULT) == 0 && !access_has_passwords(w)) { /* Anonymous clients have these already. */
-        acl_patch_put(&c->patch, (struct access_row){ACCESS_ROW_USER, {c->user, ACCESS_NO_PASSWORD}});
-        acl_patch_put(&c->patch, (struct access_row){ACCESS_ROW_GRANT, {c->user, ACCESS_ALL, "admin"}});
-    } else if (c->patch.table.count == 0) {
-        acl_patch_grant_databases(&c->patch, c->user);
-    }
+    if (strcmp(c->user, USER_DEFAULT) == 0 && !access_has_passwords(w)) begin_anonymous_user(c);
+    else (void)acl_patch_begin_user(&c->patch, &c->a->table, c->user);
+    if (c->patch.table.count == 0) acl_patch_grant_databases(&c->patch, c->user);
     c->stage = STAGE_BUILDING;
     c->a->is_hashing = true;
     w->env->ops->work(w->env, &c->work);
@@ -201,7 +216,7 @@ static void abandon(struct request *r, void *holder)
     if (c->stage == STAGE_SENT || c->stage == STAGE_CONFIRMING) request_doubt(r);
 }
 
-void set_user_start(struct request *r)
+void set_user_start(struct request *r, const struct access_caller *caller)
 {
     struct access_state *a = r->w->access;
     const struct kv_slice *words = r->body.args + 1;
@@ -221,6 +236,7 @@ void set_user_start(struct request *r)
     *c =
         (struct change){.a = a, .request = r, .work = {.run = build, .done = built}, .word_count = count, .size = size};
     c->deleted_count = kv_slice_eq(r->body.args[0], kv_str(ACCESS_SET_USER)) ? -1 : 0;
+    c->is_anonymous = caller->kind == CALLER_ANONYMOUS;
     uint8_t *bytes = (uint8_t *)(c->words + count);
     for (uint32_t i = 0; i < count; bytes += words[i++].size) {
         if (words[i].size > 0) memcpy(bytes, words[i].data, words[i].size);
