@@ -18,9 +18,11 @@ bool notify_has_listener(const struct worker *w)
            (pubsub_topics_of_events(w, PUBSUB_MAY_MATCH_EVENTS) > 0 && notify_setting(w)[0] != '\0');
 }
 
-static void publish(struct worker *w, const struct change_record *record, const char *family, struct kv_slice suffix,
-                    struct kv_slice payload, bool is_own)
+static void publish(struct worker *w, const struct change_record *record, const struct event *e, bool is_by_key,
+                    bool is_own)
 {
+    const char *family = is_by_key ? "keyspace" : "keyevent";
+    struct kv_slice suffix = is_by_key ? e->key : e->name, payload = is_by_key ? e->name : e->key;
     struct kv_buf *channel = &w->changes->channel;
     kv_buf_clear(channel);
     if (record->place == KV_DATABASE_NONE) {
@@ -32,7 +34,8 @@ static void publish(struct worker *w, const struct change_record *record, const 
     }
     kv_buf_append_slice(channel, suffix);
     uint32_t first_id = keyspaces_first_id(w, record->keyspace);
-    struct pubsub_message m = {.keyspace = first_id, .channel = kv_buf_slice(channel), .payload = payload};
+    struct pubsub_message m = {
+        .keyspace = first_id, .channel = kv_buf_slice(channel), .payload = payload, .key = &e->key};
     if (channel->failed) return;
     pubsub_deliver_event(w, &m, is_own);
     if (first_id == KV_KEYSPACE_DEFAULT || !pubsub_has_own_zero(w)) return;
@@ -55,6 +58,6 @@ void notify_deliver(struct worker *w, uint32_t source, const struct change_recor
     struct event e;
     if (!events_next(&bytes, &e) || !notify_is_on(w, e.class)) return;
     bool is_own = cluster_face_for(w, source, source) == w->node_id;
-    if (notify_has(setting, 'K')) publish(w, record, "keyspace", e.key, e.name, is_own);
-    if (notify_has(setting, 'E')) publish(w, record, "keyevent", e.name, e.key, is_own);
+    if (notify_has(setting, 'K')) publish(w, record, &e, true, is_own);
+    if (notify_has(setting, 'E')) publish(w, record, &e, false, is_own);
 }

@@ -26,6 +26,7 @@ struct pubsub_message {
     uint32_t keyspace; /* the publisher's. It decides who may hear the message, and is no part of the channel */
     bool is_sharded;
     struct kv_slice channel, payload;
+    const struct kv_slice *key; /* A keyspace event is about this key. Other messages have nullptr. */
 };
 struct pubsub_change { /* every message to PUBSUB_KEY and the kinds after it */
     struct pubsub_message message;

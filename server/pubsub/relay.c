@@ -64,7 +64,7 @@ static bool question_parse(const struct kv_slice *args, uint32_t arg_count, uint
 static void answer_here(struct worker *w, const struct question *q, struct kv_buf *out)
 {
     if (q->form == FORM_PUBLISH) {
-        struct pubsub_message m = {q->keyspace, q->kind == PUBSUB_SHARD_CHANNEL, q->args[2], q->args[3]};
+        struct pubsub_message m = {q->keyspace, q->kind == PUBSUB_SHARD_CHANNEL, q->args[2], .payload = q->args[3]};
         resp_put_integer(out, pubsub_deliver(w, &m));
     } else if (q->form == FORM_COUNTS) {
         for (uint32_t i = HEAD_ARGS; i < q->arg_count; i++)

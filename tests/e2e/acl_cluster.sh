@@ -48,6 +48,12 @@ for command in 'get app:1' scan "export $T/export.jsonl" hot; do
     expect "monitoring may not run $command" 5 $?
 done
 
+printf 'step one\nput hidden value\nstep two\nEVAL "error(redis.call(ARGV[1], KEYS[1]))" 1 hidden get\n' |
+    kvctl saga run - >/dev/null 2>&1
+kvctl saga list -o json | grep -q ': value' || die "the saga's failure does not quote a value"
+monitor saga list -o json || die "saga list is refused: $(cat "$T/said")"
+expect "monitoring sees nothing of other users' sagas" '' "$(grep -o ': value' "$T/said")"
+
 expect "the slow log's threshold" OK "$(as 1 root config set slowlog-log-slower-than 0)"
 as 1 root get slow >/dev/null
 as 1 root slowlog get | grep -qx slow || die "the new threshold has no effect"

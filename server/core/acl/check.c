@@ -35,13 +35,21 @@ static bool has_prefix(const struct acl_selector *s, struct kv_slice prefix, uin
 }
 
 /* As in Redis, a subscription by pattern needs exactly that pattern in the rules. */
-static bool has_channel(const struct acl_selector *s, struct kv_slice channel, bool is_pattern)
+static bool names_channel(const struct acl_selector *s, struct kv_slice channel, bool is_pattern)
 {
     acl_each(struct acl_pattern, p, s->channels)
     {
         if (is_pattern ? kv_slice_eq(p->text, channel) : matches(p, channel)) return true;
     }
-    return s->has_all_channels;
+    return false;
+}
+
+/* The rule &* covers only the notifications of readable keys. So a selector without key patterns may not subscribe to
+ * their channels, where it would silently hear nothing. */
+static bool has_channel(const struct acl_selector *s, struct kv_slice channel, bool is_pattern)
+{
+    if (!s->has_all_channels) return names_channel(s, channel, is_pattern);
+    return s->has_all_keys || s->keys.size > 0 || channel.size < 5 || memcmp(channel.data, "__key", 5) != 0;
 }
 
 static bool has_command(const struct acl_selector *s, const struct acl_call *call)
@@ -143,9 +151,9 @@ struct acl_verdict acl_check(const struct acl_rules *r, const struct acl_call *c
     return sorts && v.reason == ACL_ALLOWED ? check_sort(r, *call) : v;
 }
 
-bool acl_reads_key(const struct acl_rules *r, struct kv_slice key)
+bool acl_names_channel(const struct acl_rules *r, struct kv_slice channel)
 {
-    acl_each(struct acl_selector, s, r->selectors) if (has_key(s, key, ACL_READS)) return true;
+    acl_each(struct acl_selector, s, r->selectors) if (names_channel(s, channel, false)) return true;
     return false;
 }
 

@@ -91,8 +91,9 @@ struct kv_slice acl_object(const struct acl_call *call, struct acl_verdict v);
 /* Appends why the call was refused. Only ACL DRYRUN is verbose, and names the key or channel. */
 void acl_explain(const char *user, const struct acl_call *call, struct acl_verdict v, bool is_verbose,
                  struct kv_buf *out);
-bool acl_reads_key(const struct acl_rules *r, struct kv_slice key);
 bool acl_has_channel(const struct acl_rules *r, struct kv_slice channel, bool is_pattern);
+/* Returns whether a channel pattern other than &* matches the channel. */
+bool acl_names_channel(const struct acl_rules *r, struct kv_slice channel);
 /* Returns whether a selector allows the command and has a rule with exactly its name, such as +config|set. */
 bool acl_allows_by_name(const struct acl_rules *r, const struct acl_command *command);
 #endif

@@ -4,28 +4,29 @@
 #include "client/base/text.h"
 #include "server/commands/types/exec_usage.h"
 #include "server/protocol/gateway/traffic.h"
-#include "server/protocol/resp/gate_resp.h"
+#include "server/protocol/resp/gate_resp_rights.h"
 
 /* SLOWLOG, LATENCY and MEMORY. */
 
-/* Arguments that were not kept are summed up in Redis' words. */
-static void slowlog_put(const struct slowlog_entry *e, struct kv_buf *out)
+/* Arguments that were not kept, or that the user may not see, are summed up in Redis' words. */
+static void slowlog_put(const struct slowlog_entry *e, bool shows_key, struct kv_buf *out)
 {
+    uint32_t shown = shows_key && e->arg_count > 0;
     struct kv_buf text = {0};
     resp_put_array(out, 6);
     resp_put_integer(out, (int64_t)e->id);
     resp_put_integer(out, (int64_t)(e->wall_ms / 1000));
     resp_put_integer(out, (int64_t)(e->took_ns / 1000));
-    resp_put_array(out, 1 + (e->arg_count < 2 ? e->arg_count : 2));
+    resp_put_array(out, 1 + shown + (e->arg_count > shown));
     resp_put_bulk(out, kv_str(kv_op_info(e->op)->name));
-    if (e->arg_count > 0) {
+    if (shown > 0) {
         kv_buf_append(&text, e->key, e->key_size < sizeof e->key ? e->key_size : sizeof e->key);
         if (e->key_size > sizeof e->key) kv_buf_printf(&text, "... (%zu more bytes)", e->key_size - sizeof e->key);
         resp_put_bulk(out, kv_buf_slice(&text));
     }
-    if (e->arg_count > 1) {
+    if (e->arg_count > shown) {
         kv_buf_clear(&text);
-        kv_buf_printf(&text, "... (%u more arguments)", e->arg_count - 1);
+        kv_buf_printf(&text, "... (%u more arguments)", e->arg_count - shown);
         resp_put_bulk(out, kv_buf_slice(&text));
     }
     kv_buf_clear(&text);
@@ -35,8 +36,10 @@ static void slowlog_put(const struct slowlog_entry *e, struct kv_buf *out)
     kv_buf_free(&text);
 }
 
-static void slowlog_get(const struct traffic *t, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
+static void slowlog_get(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
 {
+    const struct traffic *t = g->services->traffic;
+    bool shows_keys = resp_rules_show_all_keys(g);
     int64_t wanted = 10;
     uint64_t count = traffic_slowlog_length(t);
     if (n == 2 && (!kv_parse_i64(a[1], &wanted) || wanted < -1)) {
@@ -45,7 +48,8 @@ static void slowlog_get(const struct traffic *t, const struct kv_slice *a, uint3
     }
     if (wanted >= 0 && (uint64_t)wanted < count) count = (uint64_t)wanted;
     resp_put_array(out, count);
-    for (uint64_t i = 1; i <= count; i++) slowlog_put(&t->slowlog[(t->slow_count - i) % SLOWLOG_ENTRIES], out);
+    for (uint64_t i = 1; i <= count; i++)
+        slowlog_put(&t->slowlog[(t->slow_count - i) % SLOWLOG_ENTRIES], shows_keys, out);
 }
 
 enum resp_ran resp_run_slowlog(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
@@ -61,7 +65,7 @@ enum resp_ran resp_run_slowlog(struct gate *g, const struct kv_slice *a, uint32_
     if (t == NULL) {
         resp_put_error(out, "ERR this node keeps no slow log");
     } else if (resp_word(a[0], "GET") && n <= 2) {
-        slowlog_get(t, a, n, out);
+        slowlog_get(g, a, n, out);
     } else if (resp_word(a[0], "LEN") && n == 1) {
         resp_put_integer(out, (int64_t)traffic_slowlog_length(t));
     } else if (resp_word(a[0], "RESET") && n == 1) {

@@ -75,6 +75,13 @@ static bool may_hear(struct subscriber *s, uint32_t keyspace)
            access_allows(s->w, &self->gate->caller, keyspace, RIGHT_READ);
 }
 
+/* A notification shows the name of a key. The user must be able to read that key, unless a rule names the channel. */
+static bool rules_show(struct gate *g, const struct pubsub_message *m)
+{
+    const struct acl_rules *rules = m->key == nullptr ? nullptr : resp_rules(g);
+    return rules == nullptr || acl_names_channel(rules, m->channel) || resp_rules_show_key(g, m->keyspace, *m->key);
+}
+
 static void put_push(const struct resp_conn *c, struct kv_buf *out, int count, const char *what)
 {
     const char header[] = {c->protocol == 3 ? RESP_PUSH : RESP_ARRAY, (char)('0' + count), '\r', '\n'};
@@ -98,6 +105,7 @@ static void deliver(struct subscriber *s, const struct pubsub_message *m, const 
     struct resp_subscriber *self = container_of(s, struct resp_subscriber, base);
     struct gate *g = self->gate;
     struct resp_conn *c = resp_conn(g);
+    if (!rules_show(g, m)) return;
     self->is_dropped = resp_pubsub_drop_if_slow(g);
     if (self->is_dropped) return;
     struct kv_buf *out = c->in_exec ? &c->own_messages : g->out;
@@ -302,7 +310,7 @@ static enum resp_ran publish(struct gate *g, enum pubsub_kind kind, const struct
         return RESP_RAN;
     }
     if (c->in_exec) {
-        struct pubsub_message m = {c->keyspace, kind == PUBSUB_SHARD_CHANNEL, a[0], a[1]};
+        struct pubsub_message m = {c->keyspace, kind == PUBSUB_SHARD_CHANNEL, a[0], .payload = a[1]};
         resp_put_integer(out, pubsub_publish(g->services->node, &m));
         return RESP_RAN;
     }

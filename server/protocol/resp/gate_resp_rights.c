@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "client/wire/database.h"
 #include "server/protocol/resp/client_list.h"
 #include "server/txn/script/script.h"
 
@@ -90,6 +91,18 @@ bool resp_rules_allow(struct gate *g, struct acl_call call, struct resp_selectio
     acl_explain(g->caller.name, &call, v, false, out);
     kv_buf_append_text(out, "\r\n");
     return false;
+}
+
+bool resp_rules_show_key(struct gate *g, uint32_t keyspace, struct kv_slice key)
+{
+    struct acl_call call = {&acl_commands[KV_OP_GET], &key, 1, .skips_command = true};
+    return resp_rules_allow(g, call, (struct resp_selection){.keyspace = keyspace}, nullptr);
+}
+
+bool resp_rules_show_all_keys(struct gate *g)
+{
+    struct acl_call call = {&acl_commands[KV_OP_GET], .skips_command = true, .prefix_access = ACL_READS};
+    return resp_rules_allow(g, call, (struct resp_selection){.database = KV_DATABASE_NONE}, nullptr);
 }
 
 bool resp_rights_of_command(const struct kv_slice *words, uint32_t count, struct script_need *out)

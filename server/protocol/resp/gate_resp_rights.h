@@ -30,6 +30,9 @@ uint32_t resp_rules_database(struct gate *g, const char *user, struct resp_selec
 /* Checks any command against those rules. It finds the subcommand and the database of `call`. If `out` is given, a
  * denial is logged, and its error is appended. */
 bool resp_rules_allow(struct gate *g, struct acl_call call, struct resp_selection selection, struct kv_buf *out);
+/* These return whether the rules let the user read that key, or all keys of all keyspaces, by whichever command. */
+bool resp_rules_show_key(struct gate *g, uint32_t keyspace, struct kv_slice key);
+bool resp_rules_show_all_keys(struct gate *g);
 
 struct script_need;
 bool resp_rights_of_command(const struct kv_slice *words, uint32_t count, struct script_need *out); /* script_host */

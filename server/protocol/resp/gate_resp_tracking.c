@@ -194,10 +194,9 @@ static bool may_read(const struct resp_tracking *t, uint32_t keyspace)
 }
 
 /* Without BCAST, a client hears only of keys that it has read. */
-static bool may_see(const struct resp_tracking *t, struct kv_slice key)
+static bool may_see(const struct resp_tracking *t, const struct pubsub_message *m)
 {
-    const struct acl_rules *rules = t->options.is_broadcast ? resp_rules(t->listener->gate) : nullptr;
-    return rules == nullptr || acl_reads_key(rules, key);
+    return !t->options.is_broadcast || resp_rules_show_key(t->listener->gate, m->keyspace, m->payload);
 }
 
 static bool must_flush(const struct resp_tracking *t, const struct pubsub_change *change)
@@ -225,7 +224,7 @@ static void deliver(struct subscriber *s, const struct pubsub_message *m, const 
     const struct pubsub_change *change = (const void *)m;
     if (change->is_flush) {
         if (must_flush(t, change)) queue_flush(t);
-    } else if (may_read(t, m->keyspace) && may_see(t, m->payload)) {
+    } else if (may_read(t, m->keyspace) && may_see(t, m)) {
         queue_key(t, m->payload, (struct entry_id){change->index, change->partition});
     }
 }

@@ -139,6 +139,7 @@ bool saga_admit(struct request *r, struct audit_actor actor);
 void owner_start(struct request *r, const struct access_caller *caller);
 
 /* rules.c */
+constexpr uint32_t RULES_ANY_KEYSPACE = UINT32_MAX; /* This id has no database number, so only `alldbs` allows it. */
 void rules_forget(struct access_state *a); /* Call it whenever the table is replaced. */
 bool rules_permit_transaction(struct admission *a, uint32_t keyspace, struct kv_slice encoded, bool may_run_scripts);
 

@@ -206,7 +206,7 @@ static bool permit_request(struct admission *a, const struct kv_request *q)
     case PUBLISHES:
         return count < 3 || permit_as(a, in, kv_slice_eq(second, kv_str("2")) ? "spublish" : name, args + 2, 1);
     case HOT_KEYS:
-        in = need_of(q).keyspace != ACCESS_CLUSTER ? need_of(q).keyspace : UINT32_MAX; /* That one has no number. */
+        in = need_of(q).keyspace != ACCESS_CLUSTER ? need_of(q).keyspace : RULES_ANY_KEYSPACE;
         return permit(a, in,
                       (struct acl_call){acl_command_find(kv_str(name)), .prefix_access = ACL_READS, .prefix = none});
     }

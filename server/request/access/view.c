@@ -138,6 +138,8 @@ static bool sees_saga(struct view *v, const struct kv_job *job)
 {
     struct kv_saga saga;
     bool is_own = kv_slice_eq(job->before, kv_str(v->caller->name));
+    /* A list leaves the steps out, and needs `read` on all keyspaces. The text of a failure may still quote data. */
+    if (job->saga.size == 0) return sees(v, ACCESS_CLUSTER) && (is_own || reads(v, RULES_ANY_KEYSPACE, kv_str("")));
     if (kv_saga_decode(job->saga, &v->arena, &saga) != KV_OK || saga.step_count == 0) return false;
     for (uint32_t i = 0; i < saga.step_count; i++)
         if (!sees(v, saga.steps[i].keyspace) || !(is_own || reads(v, saga.steps[i].keyspace, kv_str("")))) return false;
@@ -240,7 +242,8 @@ bool access_view_begin(struct request *r, struct access_caller *caller)
 {
     view_filter *filter = filter_of(r->body.op);
     if (filter == NULL) return true;
-    bool shows_keys = filter == feed_filter || filter == job_filter; /* Rules narrow even a right on all keyspaces. */
+    /* Rules narrow even a right on all keyspaces. */
+    bool shows_keys = filter == feed_filter || filter == job_filter || filter == jobs_filter;
     if (access_allows(r->w, caller, ACCESS_CLUSTER, RIGHT_READ) && !(shows_keys && caller_is_user(r->w, caller)))
         return true;
     struct view *v = malloc(sizeof *v);

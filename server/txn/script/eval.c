@@ -387,7 +387,9 @@ void script_session_publish(struct script_session *s, const struct request *requ
             is_doubtful =
                 request == NULL || memcmp(request->body.client, w->routing->client_id, SESSION_PROCESS_BYTES) != 0;
         else if (is_doubtful) pubsub_report_lost(w, pubsub_channel_bit(v[1].text));
-        else (void)pubsub_publish(w, &(struct pubsub_message){s->keyspace, v[0].number != 0, v[1].text, v[2].text});
+        else
+            (void)pubsub_publish(
+                w, &(struct pubsub_message){s->keyspace, v[0].number != 0, v[1].text, .payload = v[2].text});
     }
     kv_buf_clear(&s->runner.messages);
 }

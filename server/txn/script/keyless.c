@@ -39,7 +39,7 @@ static bool queue_message(struct script_run *r, bool is_sharded, const struct kv
         return true;
     }
     struct kv_buf *queue = &r->session->runner.messages;
-    struct pubsub_message m = {r->session->keyspace, is_sharded, a[0], a[1]};
+    struct pubsub_message m = {r->session->keyspace, is_sharded, a[0], .payload = a[1]};
     resp_put_integer(queue, m.is_sharded);
     resp_put_bulk(queue, m.channel);
     resp_put_bulk(queue, m.payload);

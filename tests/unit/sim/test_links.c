@@ -283,7 +283,7 @@ START_TEST(a_message_that_cannot_wait_is_counted_and_ends_its_subscribers)
     subscribe(&other, 2, "other");
     limit_links(TEN_MBIT);
     struct worker *w = cluster_worker(cluster, 1);
-    struct pubsub_message m = {KV_KEYSPACE_DEFAULT, false, kv_str("news"), kv_slice(value, MESSAGE_BYTES)};
+    struct pubsub_message m = {KV_KEYSPACE_DEFAULT, false, kv_str("news"), .payload = kv_slice(value, MESSAGE_BYTES)};
     for (uint32_t i = 0; i < MESSAGES; i++) (void)pubsub_publish(w, &m);
     RUN_UNTIL(news.is_dropped)
     ck_assert(pubsub_lost_count(w) > 0 && !other.is_dropped && links_dropped == 0);

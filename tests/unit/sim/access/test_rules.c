@@ -234,7 +234,7 @@ START_TEST(a_subscriber_that_has_missed_a_message_is_closed)
     struct worker *w = cluster_worker(cluster, 1);
     ask(1, "ACCESSEDIT revoke ruled read *");
     ck_assert(!access_allows(w, &caller, mine, RIGHT_READ));
-    (void)pubsub_deliver(w, &(struct pubsub_message){mine, false, kv_str("news"), kv_str("missed")});
+    (void)pubsub_deliver(w, &(struct pubsub_message){mine, false, kv_str("news"), .payload = kv_str("missed")});
     ask(1, "ACCESSEDIT grant ruled read *");
     RUN_UNTIL(connection.is_closed)
     ck_assert(!socket_has(&connection, "missed"));
@@ -252,6 +252,39 @@ START_TEST(notifications_follow_the_channel_patterns)
     RUN_UNTIL(socket_has(&connection, "app:1"))
     run_ms(500);
     ck_assert(!socket_has(&connection, "secret"));
+    end_all();
+}
+END_TEST
+
+START_TEST(all_channels_cover_only_notifications_of_readable_keys)
+{
+    static const char *const commands[] = {"PSUBSCRIBE *", "PSUBSCRIBE __keyspace@*", "PSUBSCRIBE __keyevent@*:set"};
+    begin_with("+@pubsub &*");
+    as_root("CONFIG SET notify-keyspace-events KEA");
+    EXPECT(false, redis("SUBSCRIBE __keyevent@0__:expired")); /* The user would never hear anything. */
+    set_rules("+@pubsub &* ~app:* %W~secret");
+    ck_assert_int_eq(redis(commands[_i]), SERVED);
+    as_root("MSET secret 1 app:1 1");
+    RUN_UNTIL(socket_has(&connection, "app:1"))
+    run_ms(500);
+    ck_assert(!socket_has(&connection, "secret"));
+    set_rules("+@pubsub &* ~app:* (&__key*)");
+    as_root("SET secret 2");
+    RUN_UNTIL(socket_has(&connection, "secret"))
+    end_all();
+}
+END_TEST
+
+START_TEST(the_slow_log_shows_keys_only_to_readers_of_all_keys)
+{
+    begin_with("+slowlog ~app:*");
+    as_root("CONFIG SET slowlog-log-slower-than 0");
+    as_root("SET secret 1");
+    ck_assert_int_eq(redis("SLOWLOG GET"), SERVED);
+    ck_assert(socket_has(&connection, "(2 more arguments)") && !socket_has(&connection, "secret"));
+    set_rules("+slowlog %R~*");
+    ck_assert_int_eq(redis("SLOWLOG GET"), SERVED);
+    ck_assert(socket_has(&connection, "secret"));
     end_all();
 }
 END_TEST
@@ -576,6 +609,8 @@ int main(void)
     tcase_add_loop_test(t, a_subscriber_that_loses_its_right_is_closed, 0, 4);
     tcase_add_test(t, a_subscriber_that_has_missed_a_message_is_closed);
     tcase_add_test(t, notifications_follow_the_channel_patterns);
+    tcase_add_loop_test(t, all_channels_cover_only_notifications_of_readable_keys, 0, 3);
+    tcase_add_test(t, the_slow_log_shows_keys_only_to_readers_of_all_keys);
     tcase_add_test(t, tracking_and_monitor_need_a_pattern_that_covers_them);
     tcase_add_test(t, native_operations_count_as_their_redis_commands);
     tcase_add_test(t, http_and_websocket_follow_the_rules);
