@@ -148,6 +148,11 @@ static bool permit_as(struct admission *a, uint32_t keyspace, const char *name, 
     return permit(a, keyspace, (struct acl_call){acl_command_find(kv_str(name)), args, .arg_count = count});
 }
 
+static bool permit_acl(struct admission *a, const char *subcommand)
+{
+    return permit_as(a, KV_KEYSPACE_DEFAULT, "acl", (struct kv_slice[]){kv_str(subcommand)}, 1);
+}
+
 /* Scans and feeds show values, so they count as GET of every key that they can reach. */
 static bool permit_prefix(struct admission *a, const struct kv_request *q, struct kv_slice prefix)
 {
@@ -176,6 +181,8 @@ static bool permit_by_right(struct admission *a, const struct kv_request *q)
     struct need need = need_of(q);
     bool asks_for_definition = need.scope == NEED_NAMED && need.right == RIGHT_READ;
     if (need.scope == NEED_NOTHING || need.scope == NEED_EVENTS || asks_for_definition) return true;
+    if (q->op == KV_OP_ACCESSLIST && !permit_acl(a, "list")) return false;
+    if (q->op == KV_OP_ACCESSEDIT && !(permit_acl(a, "setuser") && permit_acl(a, "deluser"))) return false;
     if (need.scope == NEED_MONITOR || (need.scope == NEED_KEYSPACE && need.right == RIGHT_READ))
         return permit_as(a, q->keyspace, "info", nullptr, 0);
     return permit(

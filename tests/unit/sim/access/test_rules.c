@@ -347,6 +347,12 @@ START_TEST(native_operations_count_as_their_redis_commands)
     }
     set_rules("+@all -@admin ~*");
     EXPECT(false, CALL(ACCESSEDIT, "setuser", "ruled", "+@all"));
+    set_rules("+@all -acl|setuser -acl|list ~*");
+    EXPECT(false, CALL(ACCESSEDIT, "grant", "ruled", "read", "mine"));
+    EXPECT(false, CALL(ACCESSLIST));
+    set_rules("+@all -acl|deluser ~*");
+    EXPECT(false, CALL(ACCESSEDIT, "remove", "root"));
+    EXPECT(true, CALL(ACCESSLIST));
     set_rules("+@all ~app:*"); /* A backup would show all keys. */
     EXPECT(false, CALL(KVBACKUP, "0", "PIN", "1"));
     end_all();
