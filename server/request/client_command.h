@@ -2,6 +2,7 @@
 #define SERVER_REQUEST_CLIENT_COMMAND_H
 #include "client/wire/message.h"
 
+struct env_addr;
 struct request;
 
 /* An observer hears how a command ends, before its owner does, and may change the reply. The caller embeds it. */
@@ -35,6 +36,7 @@ struct client_command {
     enum kv_op flush;      /* The flush that a transaction has reached, for the audit log, or KV_OP_NONE. */
     uint64_t connected_ns; /* With body.led_only: when its connection was opened, or last sent a flush. */
     uint64_t ticket;       /* If the command may run a script, this names its user's rules (access_ticket()). */
+    const struct env_addr *peer; /* A command with a ticket has its client's address, for ACL LOG. */
 };
 
 /* Makes a new request the first call of a command, unless it is that already, and returns the command. */

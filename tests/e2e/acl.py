@@ -188,7 +188,15 @@ def compare_log():
     def entries(log):
         fields = [dict(zip(entry[::2], entry[1::2])) for entry in log]
         compared = (b"count", b"reason", b"context", b"object", b"username")
-        return [[list(f), *(f[name] for name in compared)] for f in fields]
+        # redis-py converts these fields of every entry to numbers.
+        numbers = b"id age idle db sub psub multi qbuf qbuf-free obl argv-mem oll omem tot-mem".split()
+        clients = [dict(pair.split(b"=", 1) for pair in f[b"client-info"].split()) for f in fields]
+        return [[list(f), *(f[name] for name in compared), client.get(b"addr", b"").split(b":")[0],
+                 [name for name in numbers if not client.get(name, b"").lstrip(b"-").isdigit()]]
+                for f, client in zip(fields, clients)]
+
+    def rejections(info):
+        return sorted(re.findall(rb"cmdstat_(get|incr|select|publish):.*rejected_calls=(\d+)", info))
 
     both("ACL", "SETUSER", "u", "reset", "on", ">pw", "~app:*", "&news", "db=0", "+@all", "-incr", "-client|id")
     both("ACL", "LOG", "RESET")

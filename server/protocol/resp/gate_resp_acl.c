@@ -238,6 +238,20 @@ static void put_number(struct kv_buf *out, const char *name, uint64_t number)
     resp_put_integer(out, (int64_t)number);
 }
 
+/* Libraries parse this as a line of CLIENT LIST, and need all its numbers even if only the address is known. */
+static void put_client(const struct access_denial *d, struct kv_buf *out)
+{
+    struct kv_buf line = {};
+    bool is_v6 = strchr(d->peer.host, ':') != nullptr;
+    kv_buf_append_text(&line, d->client);
+    if (line.size == 0)
+        kv_buf_printf(&line,
+                      "id=0 addr=%s%s%s:%u name= age=0 idle=0 flags=N db=0 sub=0 psub=0 ssub=0 multi=-1 qbuf=0 "
+                      "qbuf-free=0 argv-mem=0 obl=0 oll=0 tot-mem=0 omem=0 user=%s",
+                      is_v6 ? "[" : "", d->peer.host, is_v6 ? "]" : "", d->peer.port, d->user);
+    put_and_free(out, &line);
+}
+
 static void run_log(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
 {
     static const char *const reasons[] = {[ACL_DENIED_DATABASE] = "database", [ACL_DENIED_COMMAND] = "command",
@@ -264,7 +278,7 @@ static void run_log(struct gate *g, const struct kv_slice *a, uint32_t n, struct
         put_text(out, "object"), resp_put_bulk(out, kv_slice(d->object, d->object_size));
         put_text(out, "username"), put_text(out, d->user);
         put_text(out, "age-seconds"), resp_put_double(out, (double)(int64_t)(now_ms - d->updated_ms) / 1000);
-        put_text(out, "client-info"), put_text(out, d->client);
+        put_text(out, "client-info"), put_client(d, out);
         put_number(out, "entry-id", d->id);
         put_number(out, "timestamp-created", d->created_ms);
         put_number(out, "timestamp-last-updated", d->updated_ms);

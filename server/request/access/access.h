@@ -176,9 +176,11 @@ struct access_denial { /* This is an entry of ACL LOG. */
     const char *context; /* It is "toplevel", "multi" or "lua". */
     uint32_t object_size;
     uint8_t object[ACCESS_DENIAL_OBJECT_BYTES];
-    char user[KV_NAME_BYTES_MAX + 1], client[768];
+    struct env_addr peer;
+    char user[KV_NAME_BYTES_MAX + 1];
+    char client[768]; /* The Redis gateway puts the connection's line of CLIENT LIST here. Others leave it empty. */
 };
-/* Records a denial, or counts it if it repeats a recent one. The caller may then describe the client in more detail. */
+/* Records a denial, or counts it if it repeats a recent one. Returns the entry. */
 struct access_denial *access_log_denial(struct worker *w, const char *user, const struct env_addr *peer,
                                         const char *context, enum acl_reason reason, struct kv_slice object);
 const struct access_denial *access_denials(const struct worker *w, uint32_t *count); /* The newest is first. */

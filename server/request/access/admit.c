@@ -154,6 +154,7 @@ static void admit(struct request *r, struct audit_actor actor, bool counts, bool
         r->command->rights.keyspace = (uint8_t)actor.caller->right;
         r->command->rights.cluster = (uint8_t)caller_right_named(r->w, actor.caller, ACCESS_ALL);
         r->command->ticket = access_ticket(r->w, actor.caller);
+        r->command->peer = actor.peer;
     }
     if (!access_view_begin(r, actor.caller)) return;
     if (need.audit != AUDIT_NEVER && !audit_request(r, actor, need.audit)) return;

@@ -17,15 +17,14 @@ struct access_denial *access_log_denial(struct worker *w, const char *user, cons
                                         const char *context, enum acl_reason reason, struct kv_slice object)
 {
     struct access_state *a = w->access;
-    struct access_denial d = {.reason = reason, .context = context, .updated_ms = worker_event_wall_ms(w)};
+    struct access_denial d = {
+        .reason = reason, .context = context, .peer = *peer, .updated_ms = worker_event_wall_ms(w)};
     d.object_size = (uint32_t)(object.size < sizeof d.object ? object.size : sizeof d.object);
     if (d.object_size > 0) memcpy(d.object, object.data, d.object_size);
     (void)snprintf(d.user, sizeof d.user, "%s", user);
-    if (peer == nullptr) (void)snprintf(d.client, sizeof d.client, "user=%s", user);
-    else (void)snprintf(d.client, sizeof d.client, "addr=%s:%u user=%s", peer->host, peer->port, user);
     if (reason != ACL_DENIED_LOGIN) /* A key is the user's data, and stays out of the node's log. */
         JOURNAL(w->journal, admin, WARN, "denied", "user=%s peer=%s:%u why=\"its rules forbid it\" next=\"ACL LOG\"",
-                user, peer == nullptr ? "-" : peer->host, peer == nullptr ? 0 : peer->port);
+                user, peer->host, peer->port);
 
     uint32_t at = 0, compared = a->denial_count < COMPARED_MAX ? a->denial_count : COMPARED_MAX;
     while (at < compared && !is_repeat(&a->denials[at], &d)) at++;

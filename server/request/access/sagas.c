@@ -76,5 +76,6 @@ void access_saga_start(struct request *r, const struct kv_job *saga)
     if (user.size > 0) memcpy(caller.name, user.data, user.size);
     bool compensates = saga->result != 0;
     client_command_begin(r)->ticket = compensates ? 0 : access_ticket(r->w, &caller);
+    r->command->peer = &no_peer;
     if (audit_request(r, (struct audit_actor){&caller, &no_peer}, AUDIT_FLUSH)) request_start(r);
 }

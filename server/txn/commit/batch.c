@@ -19,6 +19,7 @@ void txn_batch_add(struct txn_batch *b, struct txn_member *m)
     m->scripts.ticket = m->guest.is_guest ? m->guest.header.ticket : request_client(m->request)->ticket;
     m->scripts.access_version = m->guest.is_guest ? m->guest.header.access_version : 0;
     if (m->guest.is_guest) m->scripts.audience = &m->guest.header.audience;
+    else if (m->scripts.ticket != 0) m->scripts.peer = *request_client(m->request)->peer;
     m->is_late = b->is_started && c->driver.sent_end == c->driver.slot_count;
     if (b->is_started) (void)coordinator_charge(c);
 }

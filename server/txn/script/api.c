@@ -39,7 +39,7 @@ static bool rules_allow(struct script_run *r, const struct kv_slice *words, uint
     s->needs_origin |= s->is_guest;
     bool is_moot = s->miss_count != nullptr && *s->miss_count > 0, is_sort = v.reason >= ACL_DENIED_SORT_BY;
     if (!s->is_guest && !is_moot && !is_sort)
-        (void)access_log_denial(w, user, nullptr, "lua", v.reason, acl_object(&call, v));
+        (void)access_log_denial(w, user, &s->peer, "lua", v.reason, acl_object(&call, v));
     struct kv_buf why = {};
     kv_buf_append_text(&why, is_sort ? "ERR " : "ERR ACL failure in script: ");
     acl_explain(user, &call, v, false, &why);

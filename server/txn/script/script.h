@@ -35,6 +35,7 @@ struct script_session {
     /* The rules of its client's user apply to every command, unless `ticket` is 0 (access_ticket()). A guest needs its
      * origin if this node's access table is older than `access_version`. */
     uint64_t ticket, access_version;
+    struct env_addr peer; /* ACL LOG shows the client's address. It is set only with a ticket, and not for a guest. */
     /* A script has crashed the interpreter. Refuse its request at once with SCRIPT_CRASHED, whatever the execution
      * returned or missed: it must not run again, here or elsewhere. */
     bool has_crashed;
