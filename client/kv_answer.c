@@ -57,7 +57,7 @@ static const char *next_action(enum kv_op op, enum kv_err err, bool maybe)
     case KV_NO_FILES: return "raise the node's limit on open files";
     case KV_MAP_FULL: return "restart the node with a larger storage.map";
     case KV_AUTH: return "add this client's public key with kvctl user add, or to the node's client.keys file";
-    case KV_DENIED: return "ask an administrator for the right: kvctl user grant";
+    case KV_DENIED: return "ask an administrator, who sees the user's rights and rules with kvctl user list";
     case KV_WRONG_CLUSTER: return "check the addresses and the cluster's name and id";
     case KV_VERSION: return "use a client of the cluster's version";
     case KV_TOO_BIG: return "keys end at 65535 bytes, values at the keyspace's limit (limit.value)";

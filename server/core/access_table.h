@@ -65,7 +65,11 @@ bool access_is_master_name(struct kv_slice name);
 
 #define NOTIFY_SETTING "notify-keyspace-events"
 
-/* These are verbs of ACCESSEDIT (commands/catalog/exec_access.h). */
+/* The admitting node turns these two verbs of ACCESSEDIT into ACCESS_REPLACE_USERS. Their arguments and replies are
+ * those of the subcommands of ACL. */
+#define ACCESS_SET_USER    "setuser"
+#define ACCESS_DELETE_USER "deluser"
+/* commands/catalog/exec_access.h describes the other verbs. */
 #define ACCESS_REPLACE_USERS "replace-users"
 #define ACCESS_ADD_EVENTS    "add-events"
 

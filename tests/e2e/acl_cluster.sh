@@ -65,7 +65,11 @@ as 1 root config set slowlog-log-slower-than soon | grep -q 'integer' || die "a 
 
 expect "SETUSER" OK "$(as 1 root acl setuser moved on '>moved-secret' '~app:*' +get)"
 as 1 root acl setuser moved moved-secret >/dev/null
-as 1 root acl setuser idle off '>idle-secret' '~*' '&*' +@all >/dev/null
+expect "SETUSER by kvctl" OK "$(kvctl ACL SETUSER idle off '>idle-secret' '~*' '&*' +@all)"
+expect "its user" false "$(field idle enabled)"
+kvctl ACL SETUSER idle +nothing 2>&1 | grep -q "'+nothing': Unknown command" || die "kvctl does not name a bad rule"
+kvctl ACL SETUSER brief >/dev/null
+expect "DELUSER by kvctl" 1 "$(kvctl ACL DELUSER brief nobody -o raw)"
 expect "another node knows the user at once" v "$(as 3 moved get app:1)"
 grep -rqs 'audit user=root.*setuser moved on (password) ~app:\* +get' "$T/c/node-1" || die "SETUSER is not audited"
 ! grep -rqs moved-secret "$T/c" || die "a password is in a node's files"

@@ -162,12 +162,8 @@ bool access_permits(struct worker *w, struct access_caller *caller, const struct
 /* The same for a scan or a feed (`op`) that shows only keys with that prefix. */
 bool access_permits_prefix(struct worker *w, struct access_caller *caller, const struct env_addr *peer,
                            const struct kv_request *q, struct kv_slice prefix, struct kv_reply *refusal);
-bool access_may_add_events(const struct worker *w, struct access_caller *caller); /* It has the rule +config|set. */
-
-/* These are verbs of ACCESSEDIT that the admitting node turns into ACCESS_REPLACE_USERS. Their arguments and replies
- * are those of the subcommands of ACL. */
-#define ACCESS_SET_USER    "setuser"
-#define ACCESS_DELETE_USER "deluser"
+/* Returns whether the user has the rule +config|set, which lets it add letters to notify-keyspace-events. */
+bool access_may_add_events(const struct worker *w, struct access_caller *caller);
 
 enum { ACCESS_DENIALS_MAX = 128, ACCESS_DENIAL_OBJECT_BYTES = 256 };
 struct access_denial { /* This is an entry of ACL LOG. */

@@ -146,6 +146,15 @@ int redis_gateway_run(struct kvctl *k, const struct args *a, const struct redis_
         if (kv_command(k->kv, KV_OP_KVUSAGE, c->args + 1, 1, &r) == KV_OK && r.number == 0)
             r = (struct kv_result){.err = KV_NOT_FOUND, .text = "no such key"};
         resp_put_integer(&reply, r.number);
+    } else if (is(c, "ACL") && c->arg_count > 1 && (is_word(c, 0, "SETUSER") || is_word(c, 0, "DELUSER"))) {
+        struct kv_slice verb = kv_str(is_word(c, 0, "SETUSER") ? ACCESS_SET_USER : ACCESS_DELETE_USER);
+        struct kv_slice *args = calloc(c->arg_count, sizeof *args);
+        for (uint32_t i = 0; args != nullptr && i < c->arg_count; i++) args[i] = i == 0 ? verb : c->args[i];
+        if (args != nullptr) (void)kv_command(k->kv, KV_OP_ACCESSEDIT, args, c->arg_count, &r);
+        if (args == nullptr) reply.failed = true;
+        else if (is_word(c, 0, "SETUSER")) resp_put_status(&reply, "OK");
+        else resp_put_integer(&reply, r.number);
+        free(args);
     } else {
         return is_about_node(c) ? node_command_run(k, c) : refer(k, c);
     }
