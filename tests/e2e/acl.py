@@ -37,7 +37,7 @@ def normalized(reply):
     if isinstance(reply, list):
         return [normalized(item) for item in reply if item not in (b"sanitize-payload", b"skip-sanitize-payload")]
     if isinstance(reply, bytes) and reply.startswith(b"user "):
-        return re.sub(rb" ((skip-)?sanitize-payload|alldbs|#[0-9a-f]{64})", b"", reply)
+        return re.sub(rb" ((skip-)?sanitize-payload|alldbs)", b"", re.sub(rb"#[0-9a-f]{64}", b"#(argon2id)", reply))
     return b"(digest)" if isinstance(reply, bytes) and re.fullmatch(rb"[0-9a-f]{64}|\(argon2id\)", reply) else reply
 
 
@@ -176,6 +176,7 @@ def compare_passwords():
     for rules in steps:
         both("ACL", "SETUSER", "p", *rules)
         both("ACL", "GETUSER", "p")
+        both("ACL", "LIST")
         for password in ("first", "second one", "third", digest):
             clients = [Redis(2), Redis(VALKEY)]
             for client in clients:

@@ -20,7 +20,9 @@ for node in 1 2 3; do
     as $node app eval "redis.call('get', KEYS[1]) return redis.call('get', 'secret')" 1 app:1 | grep -q 'ACL failure' ||
         die "a script from node $node reads a forbidden key"
 done
-expect "ACL shows what kvctl has set" "user app on sanitize-payload $(field app rules)" "$(as 2 root acl list | grep app)"
+expect "ACL shows what kvctl has set" "user app on sanitize-payload #(argon2id) $(field app rules)" \
+    "$(as 2 root acl list | grep app | tee "$T/own.acl")"
+kvctl user apply "$T/own.acl" 2>/dev/null && die "a list without digests is applied, and removes the password"
 kvctl user list | grep -q -- '-@dangerous' || die "the table lacks the rules"
 kvctl user alter app --no-rules >/dev/null || die "--no-rules"
 expect "without rules" "null OK" "$(field app rules) $(as 3 app set other v)"

@@ -123,6 +123,8 @@ static void put_users(const struct worker *w, bool with_rules, struct kv_buf *ou
         if (with_rules) {
             kv_buf_printf(&line, "user %s %s%s sanitize-payload ", name, u.is_on ? "on" : "off",
                           u.takes_any_password ? " nopass" : "");
+            /* The placeholder is no valid rule, so replaying the line fails instead of removing the password. */
+            for (uint32_t i = 0; i < u.password_count; i++) kv_buf_append_text(&line, "#(argon2id) ");
             acl_rules_describe(&u.rules, &line);
         } else {
             kv_buf_append_text(&line, name);
