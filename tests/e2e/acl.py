@@ -201,12 +201,16 @@ def compare_log():
 
     both("ACL", "SETUSER", "u", "reset", "on", ">pw", "~app:*", "&news", "db=0", "+@all", "-incr", "-client|id")
     both("ACL", "LOG", "RESET")
+    both("CONFIG", "RESETSTAT")
     commands = [["AUTH", "u", "wrong"], ["AUTH", "u", "pw"], ["GET", "b"], ["INCR", "app:1"], ["GET", "b"],
                 ["SELECT", 1], ["CLIENT", "ID"], ["PUBLISH", "jobs", "m"], ["MULTI"], ["GET", "log:1"], ["EXEC"],
                 ["EVAL", "return redis.pcall('get', 'apple')", 1, "app:1"],
                 ["EVAL", "return {redis.acl_check_cmd('get', 'b'), redis.acl_check_cmd('mget', 'app:1', 'b'), "
                          "redis.acl_check_cmd('set', 'app:1', 1)}", 0]]
-    compare(commands, *(pipeline(Redis(node), commands) for node in (1, VALKEY)))
+    clients = [Redis(1), Redis(VALKEY)]
+    compare(commands, *(pipeline(client, commands[:-2]) for client in clients))
+    both("INFO", "commandstats", shape=rejections)  # kvd does not count the commands of scripts.
+    compare(commands, *(pipeline(client, commands[-2:]) for client in clients))
     for count in ([], [2], [0], [-1]):
         both("ACL", "LOG", *count, shape=entries)
 

@@ -210,6 +210,18 @@ static enum kv_err refuse(struct gate *g, const struct resp_command *local)
     return answer(g, &c->scratch);
 }
 
+/* As refuse(), and counts the command among the rejected calls of INFO. */
+static enum kv_err reject(struct gate *g, enum kv_op op, const struct resp_command *local)
+{
+    struct traffic *t = g->services->traffic;
+    if (t != nullptr) {
+        struct traffic_command *c = local != nullptr ? &t->local_commands[local - resp_commands] : &t->commands[op];
+        c->calls++;
+        c->rejected++;
+    }
+    return refuse(g, local);
+}
+
 static enum kv_err submit(struct gate *g, enum kv_op op, const struct kv_op_info *info,
                           const struct kv_slice *args, uint32_t n)
 {
@@ -357,7 +369,7 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
         return answer(g, &c->scratch);
     }
     c->command = name;
-    if (resp_rules(g) != nullptr && !rules_allow(g, op, local, args + 1, n - 1)) return refuse(g, local);
+    if (resp_rules(g) != nullptr && !rules_allow(g, op, local, args + 1, n - 1)) return reject(g, op, local);
     g->commands++;
     if (g->services->sends_away && resp_away_refuses(g, op, local, &c->scratch)) return answer(g, &c->scratch);
     if (c->subscriber != NULL && resp_pubsub_intercepts(g, name, local, args + 1, n - 1, &c->scratch))
@@ -370,7 +382,7 @@ static enum kv_err dispatch(struct gate *g, const struct kv_slice *args, uint32_
     if (c->zero[0] != '\0' && kv_op_has(op, KV_CMD_NAMES_DB)) args = resp_database_copy_words(g, args, &n, copy_words);
     if (c->in_multi && resp_multi_queue(g, op, local, args + 1, n - 1)) return answer(g, &c->scratch);
     if (local != NULL && c->publishers.first != NULL && !resp_multi_passes_publishers(local)) return KV_BUSY;
-    if (local != NULL && !resp_rights_allow(g, local, args, n, &c->scratch)) return refuse(g, local);
+    if (local != NULL && !resp_rights_allow(g, local, args, n, &c->scratch)) return reject(g, op, local);
     if (local != NULL) return run_local(g, local, args + 1, n - 1);
     if (!fits) {
         resp_put_error(&c->scratch, "ERR syntax error");
