@@ -165,6 +165,9 @@ def compare_subcommands():
         both("ACL", "SETUSER", "new", "+get", mistake)
     for name in NAMES:
         assert admins[0]("ACL", "SETUSER", "new", "-" + name, "word").endswith(b"'word': Syntax error"), name
+    for name in (name for name in NAMES if "|" in name):
+        for count in range(5):
+            both("ACL", "DRYRUN", "default", *name.split("|"), *["a"] * count)
     both("ACL", "GETUSER", "new")
     both("ACL", "DELUSER", "new", "none", "new")
 

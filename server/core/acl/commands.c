@@ -17,48 +17,50 @@ static uint16_t command_count = ACL_GATEWAY_FIRST;
 const char *const acl_category_names[ACL_CATEGORY_COUNT] = {ACL_CATEGORIES(X)};
 #undef X
 
-/* The rows of one command are adjacent. Every subcommand is also in @slow. */
+/* The rows of one command are adjacent. Every subcommand is also in @slow. A name is followed by ":N" if the subcommand
+ * takes N arguments, and by "+" if it may take more. */
 static const struct {
     const char *command;
     uint32_t categories;
     const char *names;
 } subcommands[] = {
-    {"acl", 0, "cat genpass help whoami"},
-    {"acl", ADMINISTRATIVE, "deluser dryrun getuser list load log save setuser users"},
+    {"acl", 0, "cat+ genpass+ help whoami"},
+    {"acl", ADMINISTRATIVE, "deluser:1+ dryrun:2+ getuser:1 list load log+ save setuser:1+ users"},
     {"client", IN(CONNECTION),
-     "caching capa getname getredir help id import-source info no-touch reply setinfo setname tracking trackinginfo"},
-    {"client", IN(CONNECTION) | ADMINISTRATIVE, "kill list no-evict pause unblock unpause"},
+     "caching:1 capa:1+ getname getredir help id import-source:1 info no-touch:1 reply:1 setinfo:2 setname:1 "
+     "tracking:1+ trackinginfo"},
+    {"client", IN(CONNECTION) | ADMINISTRATIVE, "kill:1+ list+ no-evict:1 pause:1+ unblock:1+ unpause"},
     {"cluster", 0,
-     "countkeysinslot getkeysinslot help info keyslot links myid myshardid nodes shards slot-stats slots"},
+     "countkeysinslot:1 getkeysinslot:2 help info keyslot:1 links myid myshardid nodes shards slot-stats:2+ slots"},
     {"cluster", ADMINISTRATIVE,
-     "addslots addslotsrange bumpepoch cancelslotmigrations count-failure-reports delslots delslotsrange failover "
-     "flushslots forget getslotmigrations meet migrateslots migration replicas replicate reset saveconfig "
-     "set-config-epoch setslot slaves syncslots"},
-    {"cluster", ADMINISTRATIVE | IN(KEYSPACE) | IN(WRITE), "flushslot"},
-    {"command", IN(CONNECTION), "count docs getkeys getkeysandflags help info list"},
+     "addslots:1+ addslotsrange:2+ bumpepoch cancelslotmigrations count-failure-reports:1 delslots:1+ "
+     "delslotsrange:2+ failover+ flushslots forget:1 getslotmigrations meet:2+ migrateslots:2+ migration:2+ "
+     "replicas:1 replicate:1+ reset+ saveconfig set-config-epoch:1 setslot:2+ slaves:1 syncslots:1+"},
+    {"cluster", ADMINISTRATIVE | IN(KEYSPACE) | IN(WRITE), "flushslot:1+"},
+    {"command", IN(CONNECTION), "count docs+ getkeys:1+ getkeysandflags:1+ help info+ list+"},
     {"commandlog", 0, "help"},
-    {"commandlog", ADMINISTRATIVE, "get len reset"},
+    {"commandlog", ADMINISTRATIVE, "get:2 len:1 reset:1"},
     {"config", 0, "help"},
-    {"config", ADMINISTRATIVE, "get resetstat rewrite set"},
-    {"function", IN(SCRIPTING), "dump help kill list stats"},
-    {"function", IN(SCRIPTING) | IN(WRITE), "delete flush load restore"},
+    {"config", ADMINISTRATIVE, "get:1+ resetstat rewrite set:2+"},
+    {"function", IN(SCRIPTING), "dump help kill list+ stats"},
+    {"function", IN(SCRIPTING) | IN(WRITE), "delete:1 flush+ load:1+ restore:1+"},
     {"latency", 0, "help"},
-    {"latency", ADMINISTRATIVE, "doctor graph histogram history latest reset"},
+    {"latency", ADMINISTRATIVE, "doctor graph:1 histogram+ history:1 latest reset+"},
     {"memory", 0, "doctor help malloc-stats purge stats"},
-    {"memory", IN(READ), "usage"},
+    {"memory", IN(READ), "usage:1+"},
     {"module", 0, "help"},
-    {"module", ADMINISTRATIVE, "list load loadex unload"},
+    {"module", ADMINISTRATIVE, "list load:1+ loadex:1+ unload:1"},
     {"object", IN(KEYSPACE), "help"},
-    {"object", IN(KEYSPACE) | IN(READ), "encoding freq idletime refcount"},
+    {"object", IN(KEYSPACE) | IN(READ), "encoding:1 freq:1 idletime:1 refcount:1"},
     {"pubsub", 0, "help"},
-    {"pubsub", IN(PUBSUB), "channels numpat numsub shardchannels shardnumsub"},
-    {"script", IN(SCRIPTING), "debug exists flush help kill load show"},
+    {"pubsub", IN(PUBSUB), "channels+ numpat numsub+ shardchannels+ shardnumsub+"},
+    {"script", IN(SCRIPTING), "debug:1+ exists:1+ flush+ help kill load:1 show:1"},
     {"slowlog", 0, "help"},
-    {"slowlog", ADMINISTRATIVE, "get len reset"},
+    {"slowlog", ADMINISTRATIVE, "get+ len reset"},
     {"xgroup", IN(STREAM), "help"},
-    {"xgroup", IN(STREAM) | IN(WRITE), "create createconsumer delconsumer destroy setid"},
+    {"xgroup", IN(STREAM) | IN(WRITE), "create:3+ createconsumer:3 delconsumer:3 destroy:2 setid:3+"},
     {"xinfo", IN(STREAM), "help"},
-    {"xinfo", IN(STREAM) | IN(READ), "consumers groups stream"}};
+    {"xinfo", IN(STREAM) | IN(READ), "consumers:2 groups:1 stream:1+"}};
 
 #define READS   "RO access"
 #define UPDATES "RW access update"
@@ -114,7 +116,7 @@ bool acl_word_next(struct kv_slice *text, struct kv_slice *word)
     return true;
 }
 
-static bool list_has(const char *list, struct kv_slice wanted)
+bool acl_list_has(const char *list, struct kv_slice wanted)
 {
     for (struct kv_slice rest = kv_str(list), word; acl_word_next(&rest, &word);)
         if (word.size == wanted.size && strncasecmp((const char *)word.data, (const char *)wanted.data, word.size) == 0)
@@ -131,7 +133,8 @@ enum acl_category acl_category_find(struct kv_slice name)
     return category;
 }
 
-uint32_t acl_categories_of(enum kv_op_kind kind, const struct kv_op_row *row)
+/* Returns the categories of a row that has no subcommands, as one bit for each. */
+static uint32_t categories_of(enum kv_op_kind kind, const struct kv_op_row *row)
 {
     static const uint32_t of_group[] = {[KV_CMD_GROUP_STRING] = IN(STRING),
                                         [KV_CMD_GROUP_BITMAP] = IN(BITMAP),
@@ -162,7 +165,7 @@ uint32_t acl_categories_of(enum kv_op_kind kind, const struct kv_op_row *row)
 static bool has_option(const struct kv_slice *args, uint32_t from, uint32_t end, const char *options)
 {
     for (uint32_t i = from; i < end; i++)
-        if (list_has(options, args[i])) return true;
+        if (acl_list_has(options, args[i])) return true;
     return false;
 }
 
@@ -210,22 +213,22 @@ static void describe(struct acl_command *c, struct kv_op_info info, uint32_t cat
     c->categories = categories;
     c->key_flags[0] = c->key_flags[1] = info.kind == KV_OP_KIND_W ? UPDATES : READS;
     for (size_t i = 0; info.key_first != 0 && i < sizeof key_uses / sizeof key_uses[0]; i++) {
-        if (!list_has(key_uses[i].commands, kv_str(c->name))) continue;
+        if (!acl_list_has(key_uses[i].commands, kv_str(c->name))) continue;
         c->key_flags[0] = key_uses[i].first;
         c->key_flags[1] = key_uses[i].others != nullptr ? key_uses[i].others : key_uses[i].first;
     }
     for (size_t i = 0; i < 2; i++) c->access[i] = acl_access_of(c->key_flags[i]);
-    c->has_key_option = list_has("set bitfield hgetex delex", kv_str(c->name));
+    c->has_key_option = acl_list_has("set bitfield hgetex delex", kv_str(c->name));
 }
 
 static void add_gateway_command(struct kv_op_info info, struct kv_op_row row)
 {
     struct acl_command *c = &acl_commands[command_count++];
     if (row.group == KV_CMD_GROUP_PUBSUB) info.key_first = 0; /* A shard channel is no key. */
-    describe(c, info, (row.flags & KV_CMD_SUBCOMMANDS) != 0 ? IN(SLOW) : acl_categories_of(info.kind, &row));
+    describe(c, info, (row.flags & KV_CMD_SUBCOMMANDS) != 0 ? IN(SLOW) : categories_of(info.kind, &row));
     c->is_exempt = row.right == KV_CMD_RIGHT_NONE;
-    if (list_has("publish spublish", kv_str(c->name))) c->channels = ACL_FIRST_IS_CHANNEL;
-    if (list_has("subscribe ssubscribe", kv_str(c->name))) c->channels = ACL_ALL_ARE_CHANNELS;
+    if (acl_list_has("publish spublish", kv_str(c->name))) c->channels = ACL_FIRST_IS_CHANNEL;
+    if (acl_list_has("subscribe ssubscribe", kv_str(c->name))) c->channels = ACL_ALL_ARE_CHANNELS;
     if (strcmp(c->name, "psubscribe") == 0) c->channels = ACL_ALL_ARE_PATTERNS;
 }
 
@@ -233,9 +236,12 @@ static void add_subcommand(struct acl_command *parent, struct kv_slice word, uin
 {
     char name[2 * sizeof parent->name];
     struct kv_op_info info = parent->info;
-    (void)snprintf(name, sizeof name, "%s|%.*s", parent->name, (int)word.size, (const char *)word.data);
+    const char *text = (const char *)word.data, *end = text + strcspn(text, ":+ ");
+    (void)snprintf(name, sizeof name, "%s|%.*s", parent->name, (int)(end - text), text);
     info.name = name;
-    if ((categories & IN(READ)) != 0) info.key_first = info.key_last = 2, info.key_step = 1;
+    info.arity_min = (int16_t)(*end == ':' ? 1 + end[1] - '0' : 1);
+    info.arity_max = text[word.size - 1] == '+' ? -1 : info.arity_min;
+    if ((categories & IN(READ)) != 0) info.kind = KV_OP_KIND_R, info.key_first = info.key_last = 2, info.key_step = 1;
     else if ((categories & IN(WRITE)) == 0) info.key_first = 0;
     if (parent->subcommand_count++ == 0) parent->first_subcommand = command_count;
     describe(&acl_commands[command_count], info, categories | IN(SLOW));
@@ -251,7 +257,7 @@ static void add_subcommand(struct acl_command *parent, struct kv_slice word, uin
         if (!kv_op_is_redis(op))
             describe(&acl_commands[op], (struct kv_op_info){.name = info->name}, ADMINISTRATIVE | IN(SLOW));
         else if (kv_op_has(op, KV_CMD_SUBCOMMANDS)) describe(&acl_commands[op], *info, IN(SLOW));
-        else describe(&acl_commands[op], *info, acl_categories_of(info->kind, kv_op_row(op)));
+        else describe(&acl_commands[op], *info, categories_of(info->kind, kv_op_row(op)));
     }
 #define X(name, function, amin, amax, first, last, step, group_, right_, since, summary, ...)                          \
     add_gateway_command((struct kv_op_info){name, KV_OP_KIND_A, amin, amax, first, last, step},                        \

@@ -17,8 +17,6 @@ enum acl_category { ACL_CATEGORIES(X) ACL_CATEGORY_COUNT }; /* They are in Redis
 /* clang-format on */
 extern const char *const acl_category_names[ACL_CATEGORY_COUNT];
 enum acl_category acl_category_find(struct kv_slice name); /* Returns ACL_CATEGORY_COUNT for an unknown name. */
-/* Returns the categories of a row that has no subcommands, as one bit for each. */
-uint32_t acl_categories_of(enum kv_op_kind kind, const struct kv_op_row *row);
 
 enum acl_access : uint8_t { ACL_READS = 1, ACL_WRITES = 2 }; /* A key that needs neither must still match a pattern. */
 enum acl_channels : uint8_t { ACL_NO_CHANNELS, ACL_FIRST_IS_CHANNEL, ACL_ALL_ARE_CHANNELS, ACL_ALL_ARE_PATTERNS };
@@ -50,6 +48,7 @@ const char *acl_key_flags(const struct acl_command *command, const struct kv_sli
 uint8_t acl_access_of(const char *key_flags);
 
 bool acl_word_is(struct kv_slice word, const char *text); /* Case does not matter. */
+bool acl_list_has(const char *list, struct kv_slice wanted); /* Blanks separate the list, and case does not matter. */
 /* Takes the first word off `text`. Returns false if only white space is left. */
 bool acl_word_next(struct kv_slice *text, struct kv_slice *word);
 #endif

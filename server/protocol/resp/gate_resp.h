@@ -262,7 +262,6 @@ void resp_waitaof_answer(struct gate *g, uint64_t id, struct kv_slice followers)
 
 /* What several of them need. */
 bool resp_word(struct kv_slice text, const char *upper);                              /* case-insensitive equality */
-bool resp_list_has(const char *list, struct kv_slice word); /* likewise, among words between blanks */
 bool resp_integer(struct kv_slice text, int64_t *out, struct kv_buf *out_error);      /* else a Redis error */
 void resp_bad_arity(struct kv_buf *out, const char *command, const char *subcommand); /* upper case; NULL: none */
 void resp_unknown_command(struct kv_buf *out, const struct kv_slice *a, uint32_t n);

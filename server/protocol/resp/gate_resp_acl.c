@@ -170,6 +170,12 @@ static void explain_right(struct gate *g, const struct shown_user *u, const stru
                       keyspace);
 }
 
+/* Redis's table of commands has an upper bound only if the number of arguments is fixed. */
+static bool has_arity(const struct kv_op_info *info, int count)
+{
+    return info->arity_max == info->arity_min ? count == info->arity_min : count >= info->arity_min;
+}
+
 static void run_dryrun(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out)
 {
     struct shown_user u;
@@ -180,9 +186,8 @@ static void run_dryrun(struct gate *g, const struct kv_slice *a, uint32_t n, str
         refuse_word(out, "User", a[0], " not found");
     } else if (command == nullptr || (call.command->subcommand_count > 0 && n > 2)) {
         refuse_word(out, "Command", a[1], " not found");
-    } else if ((int)n - 2 < command->info.arity_min ||
-               (command->info.arity_max == command->info.arity_min && (int)n - 2 > command->info.arity_max)) {
-        resp_put_error(out, "ERR wrong number of arguments for '%s' command", command->name);
+    } else if (!has_arity(&call.command->info, (int)n - 2)) {
+        resp_put_error(out, "ERR wrong number of arguments for '%s' command", call.command->name);
     } else {
         struct kv_buf why = {};
         call.database = resp_rules_database(g, u.name, resp_selection(resp_conn(g)));

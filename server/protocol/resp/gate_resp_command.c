@@ -1,6 +1,6 @@
 #include "client/base/text.h"
 #include "server/core/limits.h"
-#include "server/protocol/resp/gate_resp.h"
+#include "server/protocol/resp/gate_resp_rights.h"
 #include <assert.h>
 #include <ctype.h>
 #include <stdio.h>
@@ -12,32 +12,8 @@ struct entry { /* either table's row in one shape */
     struct kv_op_info info;
     struct kv_op_row row;
     const char *since, *summary;
+    const struct acl_command *acl;
 };
-
-/* As in Redis, a command with subcommands reports no keys of its own, and cluster clients look them up here. */
-#define SUBCOMMAND(NAME, KIND, amin, amax, GROUP, FLAGS)                                                               \
-    {                                                                                                                  \
-        .info = {NAME, KV_OP_KIND_##KIND, amin, amax, 2, 2, 1}, .row = {                                               \
-            .flags = (FLAGS),                                                                                          \
-            .group = KV_CMD_GROUP_##GROUP                                                                              \
-        }                                                                                                              \
-    }
-static const struct entry subcommands_with_keys[] = {
-    SUBCOMMAND("MEMORY|USAGE", R, 2, -1, NONE, 0),
-    SUBCOMMAND("OBJECT|ENCODING", R, 2, 2, GENERIC, 0),
-    SUBCOMMAND("OBJECT|FREQ", R, 2, 2, GENERIC, 0),
-    SUBCOMMAND("OBJECT|IDLETIME", R, 2, 2, GENERIC, 0),
-    SUBCOMMAND("OBJECT|REFCOUNT", R, 2, 2, GENERIC, 0),
-    SUBCOMMAND("XGROUP|CREATE", W, 4, -1, STREAM, KV_CMD_OOM),
-    SUBCOMMAND("XGROUP|CREATECONSUMER", W, 4, 4, STREAM, KV_CMD_OOM),
-    SUBCOMMAND("XGROUP|DELCONSUMER", W, 4, 4, STREAM, 0),
-    SUBCOMMAND("XGROUP|DESTROY", W, 3, 3, STREAM, 0),
-    SUBCOMMAND("XGROUP|SETID", W, 4, -1, STREAM, 0),
-    SUBCOMMAND("XINFO|CONSUMERS", R, 3, 3, STREAM, 0),
-    SUBCOMMAND("XINFO|GROUPS", R, 2, 2, STREAM, 0),
-    SUBCOMMAND("XINFO|STREAM", R, 2, -1, STREAM, 0),
-};
-enum { SUBCOMMAND_COUNT = sizeof subcommands_with_keys / sizeof subcommands_with_keys[0] };
 
 static bool has(const struct entry *e, uint64_t flags)
 {
@@ -52,6 +28,7 @@ static bool entry_of_op(uint32_t code, struct entry *out)
     assert(info != NULL); /* an unused code has no group */
     *out = (struct entry){.info = *info,
                           .row = *kv_op_row(op),
+                          .acl = &acl_commands[op],
                           .since = "1.0.0",
                           .summary = kv_op_writes(op) ? "Changes keys; arguments as in Redis"
                                                       : "Reads keys; arguments as in Redis"};
@@ -64,8 +41,16 @@ static struct entry entry_of_local(const struct resp_command *c)
     return (struct entry){
         .info = {c->name, KV_OP_KIND_A, c->arity_min, c->arity_max, c->key_first, c->key_last, c->key_step},
         .row = c->row,
+        .acl = resp_acl_command(c),
         .since = c->since,
         .summary = c->summary};
+}
+
+/* As in Redis, a command with subcommands reports no keys of its own. Cluster clients look at those subcommands that
+ * have keys, and only those are listed. */
+static struct entry entry_of_subcommand(const struct acl_command *c)
+{
+    return (struct entry){c->info, .row.flags = strstr(c->key_flags[0], "insert") ? KV_CMD_OOM : 0, .acl = c};
 }
 
 /* *cursor from 0: all operations, then all local commands. */
@@ -152,7 +137,7 @@ static void put_flags(const struct entry *e, struct kv_buf *out)
 
 static void put_categories(const struct entry *e, struct kv_buf *out)
 {
-    uint32_t categories = acl_categories_of(e->info.kind, &e->row);
+    uint32_t categories = e->acl->categories;
     resp_put_set(out, (size_t)__builtin_popcount(categories));
     for (enum acl_category category = 0; category < ACL_CATEGORY_COUNT; category++)
         if ((categories >> category & 1) != 0) kv_buf_printf(out, "+@%s\r\n", acl_category_names[category]);
@@ -172,7 +157,7 @@ static void put_properties(const struct entry *whole, struct kv_buf *out)
 {
     struct entry e = *whole;
     if (has(whole, KV_CMD_SUBCOMMANDS)) /* Redis leaves all else to the subcommands */
-        e = (struct entry){.info = {e.info.name, KV_OP_KIND_NONE, e.info.arity_min, e.info.arity_max, 0, 0, 0}};
+        e = (struct entry){{e.info.name, KV_OP_KIND_NONE, e.info.arity_min, e.info.arity_max, 0, 0, 0}, .acl = e.acl};
     const struct kv_op_info *info = &e.info;
     bool is_fixed = info->arity_min == info->arity_max;
     resp_put_array(out, 10);
@@ -188,24 +173,18 @@ static void put_properties(const struct entry *whole, struct kv_buf *out)
     resp_put_array(out, 0);
 }
 
-static bool is_subcommand_of(const struct entry *subcommand, const struct entry *e)
-{
-    size_t size = strlen(e->info.name);
-    return strncmp(subcommand->info.name, e->info.name, size) == 0 && subcommand->info.name[size] == '|';
-}
-
 static void put_info(const struct entry *e, struct kv_buf *out)
 {
-    size_t count = 0;
-    for (size_t i = 0; i < SUBCOMMAND_COUNT; i++) count += is_subcommand_of(&subcommands_with_keys[i], e);
-    assert(count == 0 || has(e, KV_CMD_SUBCOMMANDS));
     put_properties(e, out);
-    resp_put_array(out, count);
-    for (size_t i = 0; i < SUBCOMMAND_COUNT; i++) {
-        if (!is_subcommand_of(&subcommands_with_keys[i], e)) continue;
-        put_properties(&subcommands_with_keys[i], out);
+    size_t start = out->size, count = 0;
+    for (size_t i = 0; i < e->acl->subcommand_count; i++) {
+        struct entry subcommand = entry_of_subcommand(&acl_commands[e->acl->first_subcommand + i]);
+        if (subcommand.info.key_first == 0) continue;
+        put_properties(&subcommand, out);
         resp_put_array(out, 0);
+        count++;
     }
+    resp_insert_header(out, start, RESP_SHAPE_ARRAY, count);
 }
 
 static void put_doc(const struct entry *e, struct kv_buf *out)
@@ -249,11 +228,8 @@ static void get_keys(const struct kv_slice *a, uint32_t n, bool with_flags, stru
         resp_put_error(out, "ERR Invalid command specified");
         return;
     }
-    for (size_t i = 0; i < SUBCOMMAND_COUNT && n > 1 && has(&e, KV_CMD_SUBCOMMANDS); i++) {
-        const struct entry *subcommand = &subcommands_with_keys[i];
-        if (is_subcommand_of(subcommand, &e) && resp_word(a[1], strchr(subcommand->info.name, '|') + 1))
-            e = *subcommand;
-    }
+    const struct acl_command *command = acl_subcommand(e.acl, a + 1, n - 1);
+    if (command != e.acl && command->info.key_first != 0) e = entry_of_subcommand(command);
     bool fits = (int)n - 1 >= e.info.arity_min && (e.info.arity_max < 0 || (int)n - 1 <= e.info.arity_max);
     struct kv_keys keys = kv_op_key_args(&e.info, a + 1, n - 1);
     if (e.info.key_first == 0 || e.row.group == KV_CMD_GROUP_PUBSUB) /* a shard channel is no key */
@@ -261,7 +237,6 @@ static void get_keys(const struct kv_slice *a, uint32_t n, bool with_flags, stru
     else if (!fits || (keys.count == 0 && !has(&e, KV_CMD_EVALS)))
         resp_put_error(out, "ERR Invalid number of arguments specified for command");
     else {
-        const struct acl_command *command = acl_subcommand(acl_command_find(a[0]), a + 1, n - 1);
         resp_put_array(out, keys.count);
         for (uint32_t i = 0; i < keys.count; i++) {
             if (with_flags) resp_put_array(out, 2);
@@ -273,8 +248,7 @@ static void get_keys(const struct kv_slice *a, uint32_t n, bool with_flags, stru
 
 static bool is_in_category(const struct entry *e, struct kv_slice name)
 {
-    return !has(e, KV_CMD_SUBCOMMANDS) &&
-           (acl_categories_of(e->info.kind, &e->row) >> acl_category_find(name) & 1) != 0;
+    return !has(e, KV_CMD_SUBCOMMANDS) && (e->acl->categories >> acl_category_find(name) & 1) != 0;
 }
 
 /* `filter` is NULL, or a kind and its value. No command is of a module. */
@@ -288,7 +262,7 @@ static bool passes(const struct entry *e, const struct kv_slice *filter, uint64_
 
 static void list(const struct kv_slice *a, uint32_t n, struct kv_buf *out)
 {
-    if (n > 0 && (n != 3 || !resp_word(a[0], "FILTERBY") || !resp_list_has("MODULE ACLCAT PATTERN", a[1]))) {
+    if (n > 0 && (n != 3 || !resp_word(a[0], "FILTERBY") || !acl_list_has("MODULE ACLCAT PATTERN", a[1]))) {
         resp_put_error(out, "ERR syntax error");
         return;
     }
@@ -298,8 +272,11 @@ static void list(const struct kv_slice *a, uint32_t n, struct kv_buf *out)
     struct entry e;
     for (uint32_t cursor = 0; entry_next(&cursor, &e);)
         if (passes(&e, filter, &steps)) put_name(e.info.name, out), count++;
-    for (const struct entry *s = subcommands_with_keys; s < subcommands_with_keys + SUBCOMMAND_COUNT; s++)
-        if (passes(s, filter, &steps)) put_name(s->info.name, out), count++;
+    for (const struct acl_command *c = acl_commands; c < acl_commands + ACL_COMMANDS_MAX; c++) {
+        if (c->parent == 0 || c->info.key_first == 0) continue;
+        e = entry_of_subcommand(c);
+        if (passes(&e, filter, &steps)) put_name(e.info.name, out), count++;
+    }
     if (steps > 0) {
         resp_insert_header(out, start, RESP_SHAPE_ARRAY, count);
         return;
@@ -356,7 +333,7 @@ enum resp_ran resp_run_command(struct gate *g, const struct kv_slice *a, uint32_
         }
     } else if (resp_word(a[0], "DOCS")) {
         docs(a + 1, n - 1, out);
-    } else if (resp_list_has("GETKEYS GETKEYSANDFLAGS", a[0])) {
+    } else if (acl_list_has("GETKEYS GETKEYSANDFLAGS", a[0])) {
         bool with_flags = resp_word(a[0], "GETKEYSANDFLAGS");
         if (n < 2) resp_bad_arity(out, "COMMAND", with_flags ? "GETKEYSANDFLAGS" : "GETKEYS");
         else get_keys(a + 1, n - 1, with_flags, out);

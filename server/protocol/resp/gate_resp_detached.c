@@ -22,7 +22,7 @@ static bool is_detachable(const struct kv_slice *words, uint32_t count)
     static const char *const with_help[] = {"CLIENT", "MEMORY", "PUBSUB", NULL};
     static const char *const of_other_clients[] = {"KILL", "LIST", "UNBLOCK", NULL};
     static const char *const reading_keys[] = {"COUNTKEYSINSLOT", "GETKEYSINSLOT", NULL};
-    if (resp_word(words[0], "ACL") && count > 1 && resp_list_has("SETUSER DELUSER", words[1])) return false;
+    if (resp_word(words[0], "ACL") && count > 1 && acl_list_has("SETUSER DELUSER", words[1])) return false;
     if (is_any(words[0], whole)) return true;
     if (count < 2) return false;
     if (is_any(words[0], with_help) && resp_word(words[1], "HELP")) return true;

@@ -13,7 +13,7 @@ enum { LOGGED_WORDS_MAX = 3 }; /* the value of CONFIG SET may be a password */
  * connections that the user may not see. */
 static bool is_for_all_users(const char *command, struct kv_slice subcommand)
 {
-    if (strcmp(command, "ACL") == 0) return !resp_list_has("DELUSER DRYRUN GETUSER LIST LOG SETUSER USERS", subcommand);
+    if (strcmp(command, "ACL") == 0) return !acl_list_has("DELUSER DRYRUN GETUSER LIST LOG SETUSER USERS", subcommand);
     if (strcmp(command, "CLIENT") == 0) return resp_word(subcommand, "LIST") || !resp_client_reaches_others(subcommand);
     return resp_word(subcommand, "HELP") || (strcmp(command, "CONFIG") == 0 && resp_word(subcommand, "GET"));
 }
@@ -25,7 +25,7 @@ struct access_demand resp_rights_demand(const struct resp_command *command, uint
     struct access_demand d = {.words = words, .word_count = count < LOGGED_WORDS_MAX ? count : LOGGED_WORDS_MAX};
     if (command->row.right == KV_CMD_RIGHT_ADMIN && !is_for_all_users(command->name, subcommand)) {
         bool looks = resp_word(subcommand, "LIST") || resp_word(subcommand, "GET") || resp_word(subcommand, "LEN") ||
-                     resp_list_has("LATEST HISTORY DOCTOR", subcommand);
+                     acl_list_has("LATEST HISTORY DOCTOR", subcommand);
         d.keyspace = ACCESS_CLUSTER;
         d.is_about_node = command->run != resp_run_acl;
         d.right = looks && d.is_about_node ? RIGHT_READ : RIGHT_ADMIN;

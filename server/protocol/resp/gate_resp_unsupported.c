@@ -32,15 +32,6 @@ bool resp_refuse_unsupported(struct kv_slice name, struct kv_buf *out)
     return true;
 }
 
-bool resp_list_has(const char *list, struct kv_slice word)
-{
-    for (size_t size; *list != '\0'; list += size + (list[size] == ' ')) {
-        size = strcspn(list, " ");
-        if (size == word.size && strncasecmp(list, (const char *)word.data, size) == 0) return true;
-    }
-    return false;
-}
-
 bool resp_refuse_unsupported_subcommand(const char *command, struct kv_slice name, struct kv_buf *out)
 {
     static const struct {
@@ -51,7 +42,7 @@ bool resp_refuse_unsupported_subcommand(const char *command, struct kv_slice nam
 #undef X
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
-        if (strcmp(command, rows[i].command) != 0 || !resp_list_has(rows[i].names, name)) continue;
+        if (strcmp(command, rows[i].command) != 0 || !acl_list_has(rows[i].names, name)) continue;
         resp_put_error(out, "ERR unknown subcommand '%.*s': kvd does not support %s", (int)name.size,
                        (const char *)name.data, rows[i].feature);
         return true;
