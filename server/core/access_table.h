@@ -60,7 +60,7 @@ bool access_is_master_name(struct kv_slice name);
 #define ACCESS_START        "start/"        /* the keyspace in which its Redis connections start */
 #define ACCESS_OWN_ZERO     "own-zero/"     /* that keyspace is its database 0, even with a right on `default` */
 #define ACCESS_OLD_PASSWORD "old-password/" /* an Argon2id line that is still accepted */
-#define ACCESS_RULES        "rules/"        /* Its access rules, as acl_rules_store() writes them. */
+#define ACCESS_RULES        "rules/"        /* The user's rules have the form that acl_rules_store() writes. */
 #define ACCESS_OFF          "off/"          /* The user is disabled. */
 
 #define NOTIFY_SETTING "notify-keyspace-events"
@@ -126,7 +126,7 @@ const char *access_row_user(const struct access_row *row);
 bool access_row_describes(const struct access_row *row, const char *user);
 /* Returns a hash of what those rows mean. Stored log entries compare it, so it must never change. */
 uint64_t access_table_fingerprint(const struct access_table *t, const char *user);
-const char *access_table_rules(const struct access_table *t, const char *user); /* It is nullptr without rules. */
+const char *access_table_rules(const struct access_table *t, const char *user); /* Returns nullptr for none. */
 /* Returns the higher of the user's rights on that keyspace and on all. */
 enum access_right access_table_right(const struct access_table *t, const char *user, const char *keyspace);
 /* The keyspace in which the user's Redis connections start: its attribute, or else access_table_start_implied().

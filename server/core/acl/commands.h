@@ -12,25 +12,25 @@
     X(STREAM, "stream") X(PUBSUB, "pubsub") X(ADMIN, "admin") X(FAST, "fast") X(SLOW, "slow") X(BLOCKING, "blocking") \
     X(DANGEROUS, "dangerous") X(CONNECTION, "connection") X(TRANSACTION, "transaction") X(SCRIPTING, "scripting")
 #define X(name, text) ACL_CATEGORY_##name,
-enum acl_category { ACL_CATEGORIES(X) ACL_CATEGORY_COUNT }; /* They are in Redis's order. */
+enum acl_category { ACL_CATEGORIES(X) ACL_CATEGORY_COUNT }; /* The order is Redis's. */
 #undef X
 /* clang-format on */
 extern const char *const acl_category_names[ACL_CATEGORY_COUNT];
 enum acl_category acl_category_find(struct kv_slice name); /* Returns ACL_CATEGORY_COUNT for an unknown name. */
 
-enum acl_access : uint8_t { ACL_READS = 1, ACL_WRITES = 2 }; /* A key that needs neither must still match a pattern. */
+enum acl_access : uint8_t { ACL_READS = 1, ACL_WRITES = 2 }; /* Any use of a key needs a pattern that matches it. */
 enum acl_channels : uint8_t { ACL_NO_CHANNELS, ACL_FIRST_IS_CHANNEL, ACL_ALL_ARE_CHANNELS, ACL_ALL_ARE_PATTERNS };
 
 struct acl_command {
     struct kv_op_info info; /* A subcommand counts as the first argument. */
-    uint32_t categories;
-    uint16_t parent, first_subcommand, subcommand_count; /* These are indexes into acl_commands, or 0. */
-    uint8_t access[2];                                   /* The first key needs [0], and the others need [1]. */
+    uint32_t categories;    /* Bit N stands for the category N. */
+    uint16_t parent, first_subcommand, subcommand_count; /* An index into acl_commands is 0 for none. */
+    uint8_t access[2];                                   /* The first key needs access[0], and the others access[1]. */
     enum acl_channels channels;
     bool is_exempt;      /* No rule forbids the command itself, as for AUTH. */
-    bool has_key_option; /* An option changes what it does to its key. */
+    bool has_key_option; /* The access to the key depends on an option, as in SET with GET. */
     const char *key_flags[2];
-    char name[32]; /* It is in lower case, as in "config|set", and empty for an unused index. */
+    char name[32]; /* The name is in lower case, as in "config|set". An unused index has an empty name. */
 };
 
 /* An operation stands at its code, and a command of the gateway at ACL_GATEWAY_FIRST plus its position. */

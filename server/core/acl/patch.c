@@ -81,7 +81,7 @@ struct account {
     struct acl_patch *patch;
     struct acl_rules rules;
     bool is_off, takes_any_password;
-    /* These are hashes, the oldest first. The user has only those that are marked. */
+    /* The hashes stand oldest first. A removed password stays here as invalid, so adding it again keeps its hash. */
     struct {
         const char *line;
         bool is_valid;

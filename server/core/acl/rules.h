@@ -13,29 +13,31 @@ constexpr uint32_t ACL_ALL_DATABASES = UINT32_MAX;
 
 struct acl_pattern {
     struct kv_slice text;
-    uint32_t literal_size; /* So many bytes precede the first wildcard. */
-    uint8_t access;        /* It has the bits of enum acl_access. */
-    bool is_prefix;        /* Its only wildcard is a final star. */
+    uint32_t literal_size; /* The text has this many bytes before its first wildcard. */
+    uint8_t access;        /* A key pattern grants these bits of enum acl_access. */
+    bool is_prefix;        /* The only wildcard is a final star. */
 };
 
 struct acl_command_rule {
-    struct kv_slice name; /* It is in lower case and has no sign, as in "@read" or "select|1". */
+    struct kv_slice name; /* The name is in lower case and has no sign, as in "@read" or "select|1". */
     bool allows;
-    uint16_t first_arg_of; /* That command is allowed with the first argument that follows the bar; 0: none is. */
+    /* A rule such as +select|1 allows a command only with one first argument. This field is then that command's index
+     * in acl_commands. It is 0 for other rules, and once a later rule about the command overrides this one. */
+    uint16_t first_arg_of;
 };
 
 struct acl_selector {
-    uint64_t allowed[ACL_COMMANDS_MAX / 64]; /* It has a bit for each index of acl_commands. */
-    uint32_t databases;                      /* It has a bit for each number, or is ACL_ALL_DATABASES. */
+    uint64_t allowed[ACL_COMMANDS_MAX / 64]; /* Bit N allows acl_commands[N]. */
+    uint32_t databases;                      /* Bit N allows database N. ACL_ALL_DATABASES allows any keyspace. */
     bool has_all_keys, has_all_channels, begins_with_all;
-    struct kv_buf keys, channels; /* These are arrays of acl_pattern. */
-    struct kv_buf commands;       /* This is an array of acl_command_rule, in the order in which they were given. */
+    struct kv_buf keys, channels; /* Both buffers hold arrays of acl_pattern. */
+    struct kv_buf commands;       /* The array of acl_command_rule keeps the order in which the rules were given. */
 };
 
-struct acl_rules {           /* A zeroed one allows nothing. */
-    struct kv_buf selectors; /* This is an array of acl_selector, the root selector first. */
+struct acl_rules {           /* Zeroed rules allow nothing. */
+    struct kv_buf selectors; /* The array of acl_selector begins with the root selector. */
     struct kv_arena texts;
-    bool names_databases; /* A check needs acl_call.database. */
+    bool names_databases; /* A selector is limited to some databases, so callers must set acl_call.database. */
 };
 
 /* Loops over a kv_buf that holds an array of `type`. */
@@ -59,17 +61,17 @@ void acl_rules_describe(const struct acl_rules *r, struct kv_buf *out);         
 /* ---- check.c ---- */
 
 struct acl_call {
-    const struct acl_command *command; /* It comes from acl_subcommand(). */
-    const struct kv_slice *args;       /* These follow the name of the command. */
+    const struct acl_command *command; /* The caller has resolved a subcommand with acl_subcommand(). */
+    const struct kv_slice *args;       /* The arguments do not include the name of the command. */
     uint32_t arg_count;
     uint32_t database;  /* A keyspace without a number has one of ACL_DATABASES or more. */
-    bool skips_command; /* Only its keys and its database are checked. */
-    /* Unless this is 0, the call also needs that access to every key that begins with `prefix`. */
+    bool skips_command; /* Only the keys and the database are checked. */
+    /* The call also needs these bits of enum acl_access on every key that begins with `prefix`. */
     uint8_t prefix_access;
     struct kv_slice prefix;
 };
 
-/* If all selectors refuse a call, the latest of these reasons is reported. */
+/* If the selectors refuse a call for different reasons, the reason with the highest value is reported. */
 enum acl_reason : uint8_t {
     ACL_ALLOWED,
     ACL_DENIED_DATABASE,
@@ -79,11 +81,11 @@ enum acl_reason : uint8_t {
     ACL_DENIED_CHANNEL,
     ACL_DENIED_SORT_BY,
     ACL_DENIED_SORT_GET,
-    ACL_DENIED_LOGIN /* Only ACL LOG has this one. */
+    ACL_DENIED_LOGIN /* ACL LOG records a failed login with this reason. */
 };
 struct acl_verdict {
     enum acl_reason reason;
-    uint32_t position; /* The argument at fault counts from 1. With 0, it is the command itself. */
+    uint32_t position; /* The refused argument has this position, from 1. Position 0 is the command's name. */
 };
 struct acl_verdict acl_check(const struct acl_rules *r, const struct acl_call *call);
 /* Returns the command, key or channel that was refused. */

@@ -319,7 +319,7 @@ static enum kv_err dispatch_sentinel(struct gate *g, const struct kv_slice *args
     return ran == RESP_RAN ? answer(g, out) : ran == RESP_LATER ? KV_OK : KV_BUSY;
 }
 
-/* Checks the user's rules. Otherwise the error is in the scratch buffer, and a transaction fails. */
+/* Checks the user's rules. A refusal puts its error into the scratch buffer, and fails an open MULTI. */
 static bool rules_allow(struct gate *g, enum kv_op op, const struct resp_command *local, const struct kv_slice *args,
                         uint32_t n)
 {

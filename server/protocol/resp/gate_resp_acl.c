@@ -31,7 +31,7 @@ struct shown_user {
     char name[KV_NAME_BYTES_MAX + 1];
     bool is_on, takes_any_password, is_of_table;
     uint32_t password_count;
-    struct acl_rules rules; /* The caller frees them. */
+    struct acl_rules rules; /* The caller of user_find() frees the rules. */
 };
 
 /* As in Redis, `default` always exists. If nothing defines it, it stands for the anonymous clients. */
@@ -192,8 +192,10 @@ static void run_dryrun(struct gate *g, const struct kv_slice *a, uint32_t n, str
         struct kv_buf why = {};
         call.database = resp_rules_database(g, u.name, resp_selection(resp_conn(g)));
         struct acl_verdict v = acl_check(&u.rules, &call);
-        if (v.reason == ACL_DENIED_DATABASE && v.position == 0) call.args = a + 1, v.position = 1; /* as it was typed */
-        if (v.reason < ACL_DENIED_SORT_BY) acl_explain(u.name, &call, v, true, &why); /* Redis looks at those later. */
+        /* Valkey's message about a database quotes the command as it was typed, and its dry run ignores the patterns
+         * of SORT. */
+        if (v.reason == ACL_DENIED_DATABASE && v.position == 0) call.args = a + 1, v.position = 1;
+        if (v.reason < ACL_DENIED_SORT_BY) acl_explain(u.name, &call, v, true, &why);
         if (why.size == 0) explain_right(g, &u, a + 1, n - 1, &why);
         if (why.size == 0 && !why.failed) resp_put_status(out, "OK");
         else put_and_free(out, &why);
@@ -336,7 +338,7 @@ enum resp_ran resp_run_acl(struct gate *g, const struct kv_slice *a, uint32_t n,
         const char *name;
         uint32_t arity_min, arity_max;
         void (*run)(struct gate *g, const struct kv_slice *a, uint32_t n, struct kv_buf *out);
-        const char *verb; /* Without `run`, it submits this. */
+        const char *verb; /* A subcommand without `run` submits this verb of ACCESSEDIT. */
     } subcommands[] = {{"CAT", 0, 1, .run = run_cat},
                        {"DELUSER", 1, UINT32_MAX, .verb = ACCESS_DELETE_USER},
                        {"DRYRUN", 2, UINT32_MAX, .run = run_dryrun},

@@ -40,7 +40,7 @@ struct resp_multi {
     struct resp_selection selected; /* after the SELECTs that are queued */
     struct resp_multi *next;        /* in resp_conn.publishers */
     uint64_t slot;                  /* likewise */
-    uint64_t access_serial;         /* This is its value at MULTI. */
+    uint64_t access_serial;         /* access_serial() had this value at MULTI. */
     bool has_failed;
     bool is_admitted;   /* by admit_whole(), and EXEC then had to wait */
     bool needs_gateway; /* for more than to publish */

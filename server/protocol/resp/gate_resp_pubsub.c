@@ -20,8 +20,8 @@ struct resp_subscriber {
     struct subscriber base;
     struct gate *gate;
     bool is_dropped, is_revoked;
-    uint64_t access_serial;  /* Its rights were last checked at this one. */
-    struct kv_buf keyspaces; /* access_renew_reads() keeps these. */
+    uint64_t access_serial;  /* The user's rights were last checked when access_serial() had this value. */
+    struct kv_buf keyspaces; /* access_renew_reads() lists the keyspaces that the user could read then. */
 };
 
 static const struct {

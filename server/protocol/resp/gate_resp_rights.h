@@ -27,8 +27,8 @@ static inline const struct acl_command *resp_acl_command(const struct resp_comma
     return &acl_commands[ACL_GATEWAY_FIRST + (command - resp_commands)];
 }
 uint32_t resp_rules_database(struct gate *g, const char *user, struct resp_selection selection);
-/* Checks any command against those rules. It finds the subcommand and the database of `call`. If `out` is given, a
- * denial is logged, and its error is appended. */
+/* Checks a command against the user's rules, after filling in the subcommand and the database of `call`. If `out` is
+ * given, a denial is logged, and its error is appended. */
 bool resp_rules_allow(struct gate *g, struct acl_call call, struct resp_selection selection, struct kv_buf *out);
 /* These return whether the rules let the user read that key, or all keys of all keyspaces, by whichever command. */
 bool resp_rules_show_key(struct gate *g, uint32_t keyspace, struct kv_slice key);

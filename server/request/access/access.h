@@ -45,8 +45,8 @@ struct access_caller {
     /* Set while submitting a further request of a command that the rate limits have counted. access_start() checks
      * only the rights of that request, and clears this. */
     bool is_counted;
-    /* Its gateway has checked the user's rules for the command that the next request serves, and access_start() clears
-     * this. The Redis gateway checks every command, so it sets `is_always_judged` instead. */
+    /* A gateway sets `is_judged` when it has checked the next request against the user's rules. access_start() then
+     * skips that check, and clears the flag. The Redis gateway checks every command, and sets `is_always_judged`. */
     bool is_judged, is_always_judged;
     uint64_t rules_serial; /* `rules` is valid while this is access_serial(). */
     const struct acl_rules *rules;
@@ -83,7 +83,7 @@ struct access_login { /* valid until the next turn */
         uint64_t mark;                 /* changes with the password or the binding; never 0 */
     } passwords[ACCESS_PASSWORDS_MAX]; /* the newest first */
     uint32_t password_count;
-    bool takes_any_password;   /* Its only password then has no hash. */
+    bool takes_any_password;   /* The user has the rule `nopass`, so passwords[0] holds no hash. */
     uint64_t certificate_mark; /* The mark of a login by client certificate. */
     bool is_of_file, is_of_own_file;
     bool has_own_zero; /* The user's database 0 is `start`, and not `default`. */
@@ -166,10 +166,10 @@ bool access_permits_prefix(struct worker *w, struct access_caller *caller, const
 bool access_may_add_events(const struct worker *w, struct access_caller *caller);
 
 enum { ACCESS_DENIALS_MAX = 128, ACCESS_DENIAL_OBJECT_BYTES = 256 };
-struct access_denial { /* This is an entry of ACL LOG. */
+struct access_denial { /* ACL LOG lists the denials. */
     uint64_t id, count, created_ms, updated_ms;
     enum acl_reason reason;
-    const char *context; /* It is "toplevel", "multi" or "lua". */
+    const char *context; /* The context is "toplevel", "multi" or "lua". */
     uint32_t object_size;
     uint8_t object[ACCESS_DENIAL_OBJECT_BYTES];
     struct env_addr peer;

@@ -56,7 +56,7 @@ struct access_state {
     uint64_t admissions; /* that matched a limit */
 
     /* rules.c */
-    struct kv_map compiled; /* It maps tickets to the rules of this table that have been used. */
+    struct kv_map compiled; /* The rules of each ticket are compiled at their first use, and kept with this table. */
 
     /* denials.c */
     struct access_denial denials[ACCESS_DENIALS_MAX];
@@ -95,7 +95,7 @@ struct need {
         NEED_KEYSPACE,
         NEED_NODE, /* the right on all keyspaces, or to be a user of resp.users */
         NEED_NAMED,
-        NEED_EVENTS, /* It needs the rule +config|set, or the right admin on all keyspaces. */
+        NEED_EVENTS, /* The user needs the rule +config|set, or the right admin on all keyspaces. */
         NEED_SAGA
     } scope;
     enum access_right right;
@@ -105,7 +105,7 @@ struct need {
 };
 struct need need_of(const struct kv_request *request);
 bool need_is_read_only(const struct kv_request *request); /* a transaction without a write */
-bool need_changes_users(const struct kv_request *request); /* It is for set_user_start(). */
+bool need_changes_users(const struct kv_request *request); /* The request is ACL SETUSER or ACL DELUSER. */
 
 struct audit_actor {
     struct access_caller *caller;

@@ -215,7 +215,7 @@ void admit_tick(struct access_state *a, uint64_t now_ns)
         free(a->held);
         a->held = h.next;
         if (h.r == NULL) continue;
-        /* Its gateway could not know the rules yet. */
+        /* The gateway did not have the rules when the request arrived, so they are checked now. */
         if (is_known) admit(h.r, (struct audit_actor){h.caller, h.peer}, true, false);
         else refuse(h.r, KV_NO_LEADER, bootstrap_advice(a->w));
     }

@@ -10,7 +10,7 @@
 #include "server/request/access/access_impl.h"
 
 struct compiled {
-    struct acl_rules rules; /* They allow nothing if they did not load. */
+    struct acl_rules rules; /* Rules that did not load allow nothing. */
     const char *user;
     bool has_rules;
 };
@@ -66,7 +66,8 @@ const struct acl_rules *access_rules(const struct worker *w, struct access_calle
     const char *user;
     bool has_rules = access_table_rules(&w->access->table, caller->name) != nullptr && caller_is_user(w, caller);
     caller->rules = has_rules ? access_rules_of_ticket(w, ticket_of(caller->name), &user) : nullptr;
-    caller->rules_serial = caller->rules == &no_rights ? 0 : w->access->serial; /* Memory may be free next time. */
+    /* A lookup that has failed, perhaps for lack of memory, is not cached. */
+    caller->rules_serial = caller->rules == &no_rights ? 0 : w->access->serial;
     return caller->rules;
 }
 

@@ -19,10 +19,12 @@ enum { USER_CHANGES_MAX = 256, TIMEOUT_MS = 30000, CONFIRM_MS = 2000 };
 
 struct change {
     struct kv_list link;
-    struct access_state *a;  /* It is nullptr if the node has stopped during STAGE_BUILDING. */
-    struct request *request; /* It is nullptr once that has been answered. */
+    struct access_state *a;  /* A node that stops during STAGE_BUILDING sets this to nullptr. */
+    struct request *request; /* The client's request is nullptr once it has been answered. */
     enum { STAGE_WAITING, STAGE_BUILDING, STAGE_SENT, STAGE_CONFIRMING } stage;
-    uint64_t version; /* STAGE_WAITING needs a table of at least this version; STAGE_CONFIRMING has made it. */
+    /* In STAGE_WAITING, the next attempt needs a table of at least this version. In STAGE_CONFIRMING, the other nodes
+     * must reach this version, which the change has produced. */
+    uint64_t version;
     uint64_t confirm_ns;
     int64_t deleted_count; /* The count is -1 for SETUSER. */
     bool is_anonymous;     /* The client has not logged in. */
@@ -34,7 +36,7 @@ struct change {
     char user[KV_NAME_BYTES_MAX + 1];
     uint32_t word_count;
     size_t size;
-    struct kv_slice words[]; /* These are the arguments behind the verb. Their bytes follow. */
+    struct kv_slice words[]; /* The arguments behind the verb are followed by their bytes. */
 };
 
 static void change_free(struct change *c)

@@ -48,7 +48,7 @@ static bool rights_put(struct acl_patch *p, const struct wanted_user *u, struct 
     if (u->starts_in != nullptr &&
         (!kv_name_is_valid(kv_str(u->starts_in)) || access_table_right(&p->table, u->name, u->starts_in) == RIGHT_NONE))
         return refuse(why, "it has no right on its starting keyspace", u->starts_in);
-    user_start_put(p, u->name, u->starts_in); /* Without one, its rights imply it. */
+    user_start_put(p, u->name, u->starts_in); /* Without `starts_in`, the rights imply the starting keyspace. */
     return true;
 }
 

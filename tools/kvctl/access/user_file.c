@@ -107,7 +107,7 @@ static int acl_parse(struct user_file *f)
                                f->path, where);
         if (f->count == USERS_MAX)
             return kvctl_usage(f->k, "%s%s: there are more than %d users", f->path, where, USERS_MAX);
-        f->text.data[rest.data - f->text.data] = '\0'; /* This ends the name, in place of a blank. */
+        f->text.data[rest.data - f->text.data] = '\0'; /* A NUL replaces the blank behind the name. */
         if (rest.size > 0) rest = kv_slice(rest.data + 1, rest.size - 1);
         code = user_add(f, (struct wanted_user){.name = (const char *)name.data, .rules = rest}, where);
     }
