@@ -230,6 +230,9 @@ struct store_tally { /* of rows of STORE_DATA */
 struct store_tally store_tally(const struct store *s, uint32_t group);
 bool store_tally_is_known(const struct store *s, uint32_t group); /* not just after a start or a change of range */
 
+/* Returns how many keys of all groups have a deadline, or UINT64_MAX while the key index does not list them all. */
+uint64_t store_deadline_count(const struct store *s);
+
 /* A metered group looks up every row that it replaces or deletes, and so knows its size with its elements. Turning it
  * on reads all of those once, as does a change of its range. A restart turns it off. */
 void store_meter(struct store *s, uint32_t group, bool is_on);

@@ -87,6 +87,13 @@ static void paged(struct store_scan *scan, enum kv_err err)
     store_scan_free(scan);
 }
 
+uint64_t store_deadline_count(const struct store *s)
+{
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < s->group_count; i++) count += store_tally(s, s->ordered[i]->group).expiring;
+    return s->expiry.is_indexed && !s->expiry.is_damaged ? count : UINT64_MAX;
+}
+
 void store_hurry_expiry(struct store *s)
 {
     s->expiry.rest_until_ns = 0;

@@ -10,6 +10,7 @@
 #include "server/replica/group/group.h"
 #include "server/replica/group/rest.h"
 #include "server/txn/locks/locks.h"
+#include "storage/checkpoint/deadlines.h"
 
 enum {
     SAMPLE_WORTHS = 128,
@@ -35,6 +36,7 @@ struct page {
     struct worker_job job;
     struct victims *owner; /* NULL: it has ended */
     struct kv_key from, to;
+    bool is_first; /* It begins a sweep. */
 };
 
 struct victims {
@@ -48,7 +50,11 @@ struct victims {
     uint32_t demand; /* candidates that the next entry may need */
 
     struct page *page; /* being read */
-    struct kv_key next;
+    struct kv_key next; /* The sweep goes on at this row. If it is empty, a new sweep begins. */
+    bool is_by_deadline;
+    /* The index keeps the deadlines of evicted keys until the next checkpoint. They are mostly the earliest, so for a
+     * while after a sweep of all deadlines, the next ones begin at the first that was still in use. */
+    uint64_t floor_ms, next_floor_ms, floor_until_ns;
     uint64_t paged_ns;
     double sample[SAMPLE_WORTHS], bar;
     uint32_t sample_count;
@@ -66,8 +72,7 @@ struct victims *victims_create(struct group *g, const struct recency *recency, e
                           .policy = policy,
                           .group = g->id,
                           .version_epoch = descriptor_version_epoch(&g->descriptor),
-                          .life = g->life,
-                          .next = g->descriptor.from};
+                          .life = g->life};
     return v;
 }
 
@@ -178,29 +183,58 @@ static void candidate_add(struct victims *v, struct kv_slice key, double worth)
     v->candidates[v->count++] = c;
 }
 
-static void take_page(struct victims *v, const struct group *g, const struct store_scan *io, double *worths)
+/* Replaces a row of the index of deadlines by the header of its key. Returns false if the deadline is outdated, or is
+ * not that of a key of this partition. */
+static bool follow_deadline(struct victims *v, const struct group *g, struct store_row *row)
 {
-    bool is_whole = !io->more && kv_slice_eq(io->range.from, kv_key_slice(&g->descriptor.from));
+    struct kv_range range = {kv_key_slice(&g->descriptor.from), kv_key_slice(&g->descriptor.to)};
+    struct deadline d;
+    struct value value;
+    size_t row_bytes;
+    if (!deadline_read(row, &d) || !d.is_key || !kv_range_has(range, d.key)) return false;
+    row->key = d.key;
+    if (store_get_header(v->w->store, d.key, &row->value, &row_bytes) != KV_OK) return false;
+    value_peek(row->value, &value);
+    if (value.expire_ms != d.remove_ms) return false;
+    if (d.remove_ms < v->next_floor_ms) v->next_floor_ms = d.remove_ms;
+    return true;
+}
+
+static void advance(struct victims *v, const struct store_scan *io)
+{
+    v->next.size = 0;
+    if (!io->more || io->row_count == 0) {
+        v->floor_ms = v->next_floor_ms;
+        return;
+    }
+    struct kv_slice last = io->rows[io->row_count - 1].key; /* is read again, as a key may have the maximum size */
+    memcpy(v->next.bytes, last.data, last.size);
+    v->next.size = (uint16_t)last.size;
+}
+
+static void take_page(struct victims *v, const struct group *g, struct page *p, double *worths)
+{
+    struct store_scan *io = &p->io;
+    bool is_whole = !io->more && p->is_first;
     uint64_t now_ns = worker_event_now_ns(v->w), seen = 0;
     if (is_whole || now_ns - v->paged_ns >= KV_MS(FRESH_MS)) drop_candidates(v);
     if (is_whole) v->sample_count = 0;
     v->paged_ns = now_ns;
     for (uint32_t i = 0; i < io->row_count; i++) {
-        worths[i] = worth_of(v, g, io->rows[i].key, io->rows[i].value);
+        struct store_row row = io->rows[i];
+        worths[i] = !v->is_by_deadline || follow_deadline(v, g, &row) ? worth_of(v, g, row.key, row.value) : 0;
         if (worths[i] > 0) worth_sample(v, worths[i], is_whole ? ++seen : v->keys);
+        store_rows_release(v->w->store);
     }
-    store_rows_release(v->w->store);
     qsort(v->sample, v->sample_count, sizeof *v->sample, worth_cmp);
     v->bar = v->sample_count == 0 ? 0 : v->sample[v->sample_count / KEYS_PER_VICTIM];
-    for (uint32_t i = 0; i < io->row_count; i++)
-        if (worths[i] > 0 && worths[i] <= v->bar) candidate_add(v, io->rows[i].key, worths[i]);
+    for (uint32_t i = 0; i < io->row_count; i++) {
+        struct deadline d = {.key = io->rows[i].key};
+        if (worths[i] > 0 && worths[i] <= v->bar && (!v->is_by_deadline || deadline_read(&io->rows[i], &d)))
+            candidate_add(v, d.key, worths[i]);
+    }
     qsort(v->candidates, v->count, sizeof(struct candidate *), candidate_cmp);
-
-    v->next = g->descriptor.from;
-    if (!io->more || io->row_count == 0) return;
-    struct kv_slice last = io->rows[io->row_count - 1].key; /* is read again, as a key may have the maximum size */
-    memcpy(v->next.bytes, last.data, last.size);
-    v->next.size = (uint16_t)last.size;
+    advance(v, io);
 }
 
 static void page_discard(struct worker_job *job)
@@ -220,13 +254,41 @@ static void paged(struct store_scan *io, enum kv_err err)
     bool goes_on = worths != NULL && io->more; /* a new sweep waits for the next round */
     if (worths != NULL) {
         worker_clock_forget(v->w);
-        take_page(v, g, io, worths);
+        take_page(v, g, p, worths);
         worker_turn(v->w);
     }
+    if (v != nullptr && err != KV_OK) v->next.size = 0;
     free(worths);
     worker_job_end(&p->job);
     page_discard(&p->job);
     if (goes_on) victims_look(v, g, v->keys);
+}
+
+/* The index has the deadlines of all partitions, and each costs a lookup. So it pays only if it is much shorter. */
+static struct kv_range begin_sweep(struct victims *v, const struct group *g, struct page *p)
+{
+    constexpr uint64_t KEYS_PER_DEADLINE = 4;
+    const struct store *store = v->w->store;
+    v->is_by_deadline = kv_eviction_needs_deadline(v->policy) &&
+                        store_deadline_count(store) <= store_tally(store, g->id).keys / KEYS_PER_DEADLINE;
+    if (v->floor_ms == UINT64_MAX || worker_event_now_ns(v->w) >= v->floor_until_ns) {
+        v->floor_ms = 0;
+        v->floor_until_ns = worker_event_now_ns(v->w) + KV_MS(FRESH_MS);
+    }
+    v->next_floor_ms = UINT64_MAX;
+    p->from = g->descriptor.from;
+    if (v->is_by_deadline) return deadline_range(v->floor_ms, p->from.bytes);
+    return (struct kv_range){kv_key_slice(&p->from), kv_key_slice(&p->to)};
+}
+
+static struct kv_range next_range(struct victims *v, const struct group *g, struct page *p)
+{
+    p->to = g->descriptor.to;
+    p->is_first = v->next.size == 0;
+    if (p->is_first) return begin_sweep(v, g, p);
+    struct kv_slice to = v->is_by_deadline ? deadline_range(0, p->from.bytes).to : kv_key_slice(&p->to);
+    p->from = v->next;
+    return (struct kv_range){kv_key_slice(&p->from), to};
 }
 
 void victims_look(struct victims *v, struct group *g, uint64_t keys)
@@ -238,13 +300,15 @@ void victims_look(struct victims *v, struct group *g, uint64_t keys)
     struct page *p = v->candidates == NULL ? NULL : malloc(sizeof *p);
     if (p == NULL) return;
     uint32_t rows = PAGE_ROWS_MIN + 2 * KEYS_PER_VICTIM * v->demand;
-    *p = (struct page){.job.discard = page_discard, .owner = v, .from = v->next, .to = g->descriptor.to};
+    *p = (struct page){.job.discard = page_discard, .owner = v};
+    struct kv_range range = next_range(v, g, p);
+    if (v->is_by_deadline) rows *= KEYS_PER_VICTIM; /* Many of its rows are outdated, or of other partitions. */
     p->io = (struct store_scan){.done = paged,
-                                .class = STORE_DATA,
-                                .range = {kv_key_slice(&p->from), kv_key_slice(&p->to)},
+                                .class = v->is_by_deadline ? STORE_INDEX : STORE_DATA,
+                                .range = range,
                                 .rows_max = rows < PAGE_ROWS_MAX ? rows : PAGE_ROWS_MAX,
                                 .bytes_max = PAGE_BYTES_MAX,
-                                .keys_only = true};
+                                .keys_only = !v->is_by_deadline};
     v->page = p;
     worker_job_begin(v->w, &p->job);
     store_scan(v->w->store, &p->io);

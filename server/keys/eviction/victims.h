@@ -5,7 +5,8 @@
 
 /* How a leader chooses what to evict. It sweeps over its partition's keys, a page at a time and off the loop, and keeps
  * a sample of their worths that spans one sweep. The keys in the lowest sixth of that sample become candidates. So
- * neighbours that are all in use, as in a range keyspace, are passed over.
+ * neighbours that are all in use, as in a range keyspace, are passed over. If the policy spares keys without a
+ * deadline, and those are the most, it sweeps over the store's index of deadlines instead.
  *
  * An eviction is a KVEVICT entry that names keys with their versions. Apply skips a key that has changed since. */
 struct victims;

@@ -3,6 +3,7 @@
 #include "server/keys/eviction/quota.h"
 #include "server/replica/group/group_impl.h"
 #include "storage/store/store_iterator.h"
+#include "tests/sim/world/env_sim_impl.h"
 #include "tests/unit/sim/transactions.h"
 
 /* Budgets and eviction, in a range keyspace whose partitions begin at "h" and "p". Sizes are read from the rows. */
@@ -202,6 +203,34 @@ START_TEST(volatile_policies_take_the_coldest_keys_with_deadlines)
     assert_near_budget(BUDGET);
     ck_assert_uint_eq(count_keys(KV_OP_EXISTS, "ahp", 0, FITTING / 2), FITTING / 2);
     end();
+}
+END_TEST
+
+/* Returns the simulator's events for 100 writes that each evict one of 30 keys with a deadline. */
+static uint64_t eviction_events(uint32_t permanent_keys)
+{
+    begin("none");
+    set_budget(1, 1 << 30, "none");
+    write_keys((struct writes){.initials = "a", .count = permanent_keys});
+    write_keys((struct writes){.initials = "b", .count = 30, .seconds = "600"});
+    run_ms(1000);
+    set_budget(1, status_on(leader_of("a")).used_bytes, "volatile-lru");
+    uint64_t before = sim->dispatched;
+    for (uint32_t i = 0; i < 100; i++) {
+        ck_assert_uint_eq(write_keys((struct writes){"c", i, 1, "9000", false}), 0);
+        run_ms(20);
+    }
+    uint64_t events = sim->dispatched - before;
+    ck_assert_uint_ge(status_on(leader_of("a")).evicted_keys, 90);
+    ck_assert_uint_eq(count_keys(KV_OP_EXISTS, "a", 0, 500), 500);
+    end();
+    return events;
+}
+
+START_TEST(permanent_keys_add_nothing_to_the_work_of_a_volatile_policy)
+{
+    uint64_t few = eviction_events(500), many = eviction_events(10000);
+    ck_assert_uint_lt(many, few + few / 20);
 }
 END_TEST
 
@@ -444,6 +473,7 @@ int main(void)
     tcase_add_loop_test(tc, keys_in_use_stay_wherever_they_are, 0, 2);
     tcase_add_test(tc, the_policy_ttl_takes_only_keys_with_deadlines_and_the_nearest_first);
     tcase_add_loop_test(tc, volatile_policies_take_the_coldest_keys_with_deadlines, 0, 2);
+    tcase_add_test(tc, permanent_keys_add_nothing_to_the_work_of_a_volatile_policy);
     tcase_add_loop_test(tc, a_new_leader_knows_which_keys_were_read, 0, 2);
     tcase_add_test(tc, elements_count_and_go_with_their_keys);
     tcase_add_test(tc, short_commands_that_add_much_are_paced_too);
