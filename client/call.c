@@ -256,6 +256,9 @@ static void call_send(struct kv_call *call, const struct route *to)
     q->pinned = to->pinned && kv_op_key_args(kv_op_info((uint32_t)call->op), call->args, call->arg_count).count <= 1;
     q->partition = to->partition;
     q->range_epoch = to->range_epoch;
+    /* All clocks may stand still in a suspended machine, so the node judges whether a repeat comes too late. */
+    if (!call->attempt.maybe) call->attempt.first_sent_s = (uint32_t)(kv_client_wall_ms(c) / 1000);
+    else if (kv_answer_mutates(call->op)) q->first_sent_s = call->attempt.first_sent_s;
     call->sent_to = to->to;
     call->attempt.tries++;
     call->attempt.rested = false;
@@ -266,20 +269,6 @@ static void call_send(struct kv_call *call, const struct route *to)
     read_sent(call, now_ns);
     router_breaker_sent(c->router, &to->to, now_ns);
     pool_call(c->pool, &to->to, to->key, &call->wire);
-}
-
-/* The monotonic clock stands still in a suspended machine, so deadlines do not keep a write from being repeated after
- * the cluster has forgotten it. If the wall clock has run ahead, no open write that is in doubt is repeated.
- * Returns whether it has, for the sake of a call that is in no list. */
-static bool note_suspension(struct kv_client *c, uint64_t now_ns)
-{
-    int64_t lead_ms = (int64_t)env_wall_ms(c->env) - (int64_t)(now_ns / KV_MS(1));
-    bool was_suspended = lead_ms - c->wall_lead_ms > KV_DEDUP_MS - KV_REPEAT_MS_MAX;
-    c->wall_lead_ms = lead_ms;
-    for (size_t state = 0; was_suspended && state < sizeof c->lists / sizeof c->lists[0]; state++)
-        for (struct kv_call *open = c->lists[state].head; open != NULL; open = open->following)
-            if (kv_answer_mutates(open->op)) open->attempt.idempotent = false;
-    return was_suspended;
 }
 
 void call_step(struct kv_call *call)
@@ -297,8 +286,6 @@ void call_step(struct kv_call *call)
         return;
     }
     if (call->unresolved && !call_resolve(call)) return;
-    if (call->attempt.maybe && kv_answer_mutates(call->op) && note_suspension(c, now_ns))
-        call->attempt.idempotent = false;
     struct route to = router_next(c->router, &call->attempt, now_ns);
     if (call->op == KV_OP_KVMAP && to.action == ROUTE_SEND) {
         to.action = ROUTE_REFRESH;
@@ -343,7 +330,6 @@ void kv_client_call(struct kv_client *c, struct kv_call *call)
                                            .idempotent = true, /* reads are; mutations by their key */
                                            .last_err = err};
     if (kv_answer_mutates(call->op)) {
-        (void)note_suspension(c, env_now_ns(c->env));
         /* It may be sent again until its deadline, and no node remembers it for ever. */
         if (timeout_ms > KV_REPEAT_MS_MAX) call->attempt.deadline_ns = env_now_ns(c->env) + KV_MS(KV_REPEAT_MS_MAX);
         const uint8_t *id = call->idempotency_client != NULL ? call->idempotency_client : c->id;

@@ -21,7 +21,6 @@ struct kv_client {
     struct pool_call map_call;
     uint32_t map_node; /* that gave the last map */
     uint64_t wall_ms, wall_ns; /* the cluster's time as a map last told it, or 0; our monotonic time then */
-    int64_t wall_lead_ms;      /* The wall clock was this far ahead of the monotonic one at the last write. */
     struct env_addr map_from;
     bool map_open, map_may_be_far;
     struct kv_call listing; /* KSSHOW or KSLIST, for the calls whose keyspace is in no map */

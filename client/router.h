@@ -42,6 +42,7 @@ struct route_attempt {
     enum kv_err last_err;    /* of the last try; KV_OK before the first */
     uint64_t retry_after_ns; /* the node's hint: the least to wait */
     bool is_ap;              /* in an AP keyspace: any node can coordinate it */
+    uint32_t first_sent_s;   /* The first try that may have applied began at this Unix time, by the cluster's clock. */
     uint64_t refused;        /* see router_exclude(); a bit for each node of the map */
 };
 struct router;

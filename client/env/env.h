@@ -90,6 +90,9 @@ struct env_ops {
     void (*close)(struct env *e, struct env_conn *c);         /* idempotent; pending write is done(CLOSED) first, and the peer sees a reset */
     /* The peer's close or reset has arrived, perhaps behind bytes that are not read yet. May be NULL in a client. */
     bool (*is_hung_up)(struct env *e, struct env_conn *c);
+    /* Returns the time between the peer's last data and its last packet, such as its FIN, by their times of receipt.
+     * It may be NULL in a client. */
+    uint64_t (*quiet_ns)(struct env *e, struct env_conn *c);
     /* How many of the bytes written so far the peer's machine has acknowledged. May be NULL. */
     uint64_t (*acked_bytes)(struct env *e, struct env_conn *c);
     /* From now on a write is done only when little of it is unsent, so later bytes wait behind few. May be NULL. */

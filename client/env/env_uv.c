@@ -459,6 +459,7 @@ static const struct env_ops env_uv_ops = {
     .read = env_uv_read,
     .close = env_uv_close,
     .is_hung_up = env_uv_is_hung_up,
+    .quiet_ns = env_uv_quiet_ns,
     .acked_bytes = env_uv_acked_bytes,
     .limit_unsent = env_uv_limit_unsent,
     .machine_idle_ns = env_uv_machine_idle_ns,

@@ -108,6 +108,7 @@ void env_uv_write(struct env *e, struct env_conn *c, struct env_write *w);
 void env_uv_read(struct env *e, struct env_conn *c, bool on);
 void env_uv_close(struct env *e, struct env_conn *c);
 bool env_uv_is_hung_up(struct env *e, struct env_conn *c);
+uint64_t env_uv_quiet_ns(struct env *e, struct env_conn *c);
 uint64_t env_uv_acked_bytes(struct env *e, struct env_conn *c);
 void env_uv_limit_unsent(struct env *e, struct env_conn *c);
 void env_uv_net_close(struct env_uv *e); /* starts closing every listener and connection */

@@ -451,6 +451,18 @@ bool env_uv_is_hung_up(struct env *env, struct env_conn *c)
     return is_hung_up;
 }
 
+/* Each packet carries an acknowledgement, so the last one that the kernel has noted is that of the last packet. */
+uint64_t env_uv_quiet_ns(struct env *, struct env_conn *c)
+{
+    struct tcp_info info = {};
+    int fd = descriptor_hold(c);
+    if (fd >= 0) (void)getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof info});
+    descriptor_release(c);
+    uint32_t data_ms = info.tcpi_last_data_recv, packet_ms = info.tcpi_last_ack_recv;
+    if (info.tcpi_state == TCP_CLOSE) packet_ms = 0; /* The kernel notes no time for a reset. */
+    return data_ms > packet_ms ? KV_MS(data_ms - packet_ms) : 0;
+}
+
 void env_uv_limit_unsent(struct env *env, struct env_conn *c)
 {
     (void)env;

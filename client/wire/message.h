@@ -107,7 +107,10 @@ struct kv_request {
     bool roams;        /* it came from a client that asks another node when this one cannot help */
     bool led_only;     /* of all keys only those of partitions that this node leads */
     uint16_t in_slot;  /* KEYS, DBSIZE: only this hash slot, plus one; 0: all */
-    uint32_t keys_max; /* KEYS: no more than these; 0: all */
+    union {
+        uint32_t keys_max;     /* KEYS: no more than these; 0: all */
+        uint32_t first_sent_s; /* On the wire: a resent write was first sent at this Unix time. Otherwise it is 0. */
+    };
 };
 
 struct kv_reply {

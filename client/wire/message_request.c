@@ -67,6 +67,8 @@ void kv_request_encode(const struct kv_request *r, struct kv_buf *out)
     m.write_quorum = r->write_quorum;
     m.has_wants_receipt = m.wants_receipt = r->wants_receipt;
     m.has_is_poll = m.is_poll = r->is_poll;
+    m.has_first_sent_s = r->sequence != 0 && r->first_sent_s != 0;
+    m.first_sent_s = r->first_sent_s;
     message_pack(&m.base, KV_FRAME_REQUEST, out);
     kv_arena_free(&many);
 }
@@ -114,6 +116,7 @@ enum kv_err kv_request_decode_clock(struct kv_slice bytes, struct kv_arena *aren
         .write_quorum = (uint8_t)m->write_quorum,
         .wants_receipt = m->wants_receipt,
         .is_poll = m->is_poll,
+        .first_sent_s = kv_op_writes((enum kv_op)m->op) ? m->first_sent_s : 0,
     };
     if (m->has_client) memcpy(out->client, m->client.data, KV_CLIENT_BYTES);
     return KV_OK;

@@ -9,7 +9,7 @@
 
 enum { STAMP_BYTES = 8, PIECE_BYTES = STORE_DEDUP_VALUE_BYTES_MAX - STAMP_BYTES };
 enum { FLAG_CUT = 1, FLAG_LONG = 2, FLAG_NUMBERED = 4 };
-static_assert(DEDUP_KEYED_REPLY_BYTES / PIECE_BYTES < DEDUP_SUB_PIECES_MAX, "each piece has a number");
+static_assert(DEDUP_WHOLE_REPLY_BYTES / PIECE_BYTES < DEDUP_SUB_PIECES_MAX, "each piece has a number");
 
 static void piece_sub(struct dedup_id id, uint8_t flags, size_t offset, uint8_t out[STORE_SUB_BYTES])
 {
@@ -110,6 +110,13 @@ static void pieces_write(struct exec *x, struct dedup_id id, uint8_t flags, stru
         piece_sub(id, flags, offset, sub);
         put(x, (struct dedup_id){id.key, sub}, kv_slice(v, STAMP_BYTES + size));
     }
+}
+
+size_t dedup_record_bytes(struct dedup_id id, size_t reply_bytes)
+{
+    constexpr size_t FRAMING_BYTES = 16;
+    size_t rows = 2 + reply_bytes / PIECE_BYTES;
+    return reply_bytes + rows * (id.key.size + STORE_SUB_BYTES + DEDUP_HEADER_BYTES + FRAMING_BYTES);
 }
 
 void dedup_record(struct exec *x, struct dedup_id id, const struct kv_reply *reply, size_t reply_bytes_max)

@@ -13,8 +13,9 @@ enum {
     DEDUP_HEADER_BYTES = 8 + 2 + 4 + 8 + 8,
     DEDUP_DIGEST_BYTES = 16, /* of a request, which is kept like a reply under its idempotency key */
     DEDUP_SHORT_REPLY_BYTES = STORE_DEDUP_VALUE_BYTES_MAX - DEDUP_HEADER_BYTES, /* all that level 1 keeps */
-    DEDUP_LONG_REPLY_BYTES = 64 << 10, /* kept for a request that is resent under its sequence number */
-    DEDUP_KEYED_REPLY_BYTES = 2 << 20  /* An idempotency key keeps this much, and so does an ordinary entry. */
+    DEDUP_LONG_REPLY_BYTES = 64 << 10, /* A resent request that has written nothing gets a reply up to this size. */
+    DEDUP_KEYED_REPLY_BYTES = 2 << 20, /* An idempotency key keeps this much. */
+    DEDUP_WHOLE_REPLY_BYTES = 16 << 20 /* No write has a longer reply. */
 };
 
 struct dedup_id {
@@ -34,6 +35,8 @@ bool dedup_continuation(const struct store_row *record, uint32_t number, uint8_t
  * fills in err, version, expire_ms and value of `out`; a reply that was too long to keep leaves value empty and sets
  * detail. False: none, or x->failed is set. */
 bool dedup_find(struct exec *x, struct dedup_id id, struct kv_reply *out);
+/* Returns an upper bound for the size of a record's rows, as a transaction carries them. */
+size_t dedup_record_bytes(struct dedup_id id, size_t reply_bytes);
 /* Adds the rows of a record to x->ops, as exec_emit() does. `reply` must not point into x->rows. */
 void dedup_record(struct exec *x, struct dedup_id id, const struct kv_reply *reply, size_t reply_bytes_max);
 #endif

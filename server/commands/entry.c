@@ -140,6 +140,7 @@ static void refuse_held(const struct entry *e)
 static size_t kept_reply_bytes_max(const struct entry *e)
 {
     if (!entry_has(e->x, ENTRY_IDEMPOTENCY_KEYS) || kv_op_is_directory(e->command->op)) return DEDUP_SHORT_REPLY_BYTES;
+    if (entry_has(e->x, ENTRY_WHOLE_REPLIES)) return DEDUP_WHOLE_REPLY_BYTES;
     return entry_has(e->x, ENTRY_LARGE_KEPT_REPLIES) ? DEDUP_KEYED_REPLY_BYTES : DEDUP_LONG_REPLY_BYTES;
 }
 

@@ -40,7 +40,7 @@ enum { GROUP_WORK_PER_TICK = 256 << 10 };
     X(batch_members, 1024, 1, "scripts that share a log entry")                                                        \
     X(batch_bytes, 1 << 20, 64, "effects and replies of a batch, from which on it takes no further script")            \
     X(txn_batch_requests, 1024, 2, "transactions across partitions that share one commit")                             \
-    X(watch_hints, 8192, 1, "watched missing keys that a node keeps through a flush")                                  \
+    X(watched_keys, 1 << 17, 64, "missing keys under WATCH that a node remembers at least")                            \
     X(script_store_count, 10000, 2, "stored scripts of SCRIPT LOAD; of EVAL")                                          \
     X(script_store_bytes, 16 << 20, 4096, "the sources of those")                                                      \
     X(element_page_rows, 64, 1, "elements that a cursor reads at a time")                                              \

@@ -26,9 +26,17 @@
 #include "server/replica/snapshot/transfer.h"
 #include "server/replica/snapshot/unowned.h"
 #include "server/txn/locks/locks.h"
+#include "server/txn/missing_keys.h"
 #include "server/txn/schedule/scheduler.h"
 
 /* Attaches transactions, feeds, expiry, reshaping and snapshots to the Raft groups (group/hooks.h). */
+
+static enum kv_err execute_lock(struct group *g, const struct command *c, struct exec *x)
+{
+    enum kv_err err = locks_execute_write(g, c, x);
+    if (err == KV_OK) missing_keys_add_tokens(g, c, x);
+    return err;
+}
 
 static const struct group_op group_ops[KV_OP_CODE_MAX + 1] = {
     [KV_OP_NOOP] = {.apply = apply_nothing},
@@ -55,7 +63,7 @@ static const struct group_op group_ops[KV_OP_CODE_MAX + 1] = {
     [KV_OP_MAYBEGIN] = {.answer = registry_may_begin},
     [KV_OP_KVLABELS] = {.serve = member_labels},
 
-    [KV_OP_TXLOCK] = {.write = locks_queue_write, .execute = locks_execute_write},
+    [KV_OP_TXLOCK] = {.write = locks_queue_write, .execute = execute_lock},
     [KV_OP_TXCOMMIT] = {.execute = locks_execute_write},
     [KV_OP_TXRESOLVE] = {.execute = locks_execute_write},
     [KV_OP_TXREAD] = {.execute = locks_execute_read},
@@ -64,6 +72,7 @@ static const struct group_op group_ops[KV_OP_CODE_MAX + 1] = {
     [KV_OP_TXPARTLOCK] = {.serve = partition_lock_serve},
     [KV_OP_TXPARTCHECK] = {.execute = partition_lock_execute_check},
     [KV_OP_TXLIST] = {.execute = locks_execute_list},
+    [KV_OP_TXPEEK] = {.execute = missing_keys_execute_peek},
     [KV_OP_TXRUN] = {.write = guest_take},
     [KV_OP_TXCONFIRM] = {.answer = one_phase_confirm},
 
@@ -132,6 +141,7 @@ static void observe(const struct applying *a)
     if (x->op_count > 0 && a->command->op == KV_OP_KVRESTORE) expiry_observe_restore(g, a->command);
     if (g->w->replicas->has_budgets) quota_observe(a);
     unowned_observe(a);
+    missing_keys_observe(a);
     locks_observe(g, a->command->op, x->ops, x->op_count);
 }
 

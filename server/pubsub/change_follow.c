@@ -2,6 +2,7 @@
 
 #include "client/base/text.h"
 #include "server/cluster/keyspaces.h"
+#include "server/core/feature.h"
 #include "server/core/members.h"
 #include "server/pubsub/changes_impl.h"
 #include "server/pubsub/pubsub.h"
@@ -23,6 +24,8 @@ struct source {
     uint64_t poll;               /* the number of the last poll; replies to earlier ones are ignored */
     bool is_polled, is_lost;
     uint64_t retry_ns;
+    /* These number the latest barrier that needs this source, the latest before its last poll, and the latest passed. */
+    uint64_t raised, asked, passed;
 };
 
 static struct source *source_find(const struct changes *c, uint32_t node)
@@ -76,6 +79,7 @@ static void source_lost(struct worker *w, struct source *s)
 static void page_came(struct worker *w, struct source *s, struct kv_slice page)
 {
     struct change_cursor next;
+    bool is_complete = page.size < CHANGES_PAGE_BYTES;
     if (!change_cursor_take(&page, &next)) {
         source_lost(w, s);
         return;
@@ -88,6 +92,14 @@ static void page_came(struct worker *w, struct source *s, struct kv_slice page)
     if (has_gap || (next.interests & ~s->confirmed & CHANGES_KEYS) != 0) flush_caches(w);
     s->confirmed = next.interests;
     s->is_lost = false;
+    if (is_complete) s->passed = s->asked;
+}
+
+/* The page that answers the next poll has all that the barriers so far wait for. */
+static void note_asking(struct source *s)
+{
+    s->asked = s->raised;
+    s->cursor.is_urgent = s->passed < s->raised;
 }
 
 /* ---- polling ---- */
@@ -108,6 +120,7 @@ static void poll_send(struct worker *w, struct source *s)
 {
     char self[21];
     uint8_t cursor[CHANGE_CURSOR_BYTES];
+    note_asking(s);
     change_cursor_put(&s->cursor, cursor);
     struct kv_slice args[] = {kv_str(PUBSUB_FORM_CHANGES), kv_slice(self, kv_format_i64(w->node_id, self)),
                               kv_slice(cursor, sizeof cursor)};
@@ -131,6 +144,7 @@ static void poll_send(struct worker *w, struct source *s)
 static void read_own_log(struct worker *w, struct source *s)
 {
     struct kv_buf page = {0};
+    note_asking(s);
     if (change_log_read(w, &s->cursor, &page)) {
         page_came(w, s, kv_buf_slice(&page));
         worker_turn(w); /* there may be another page */
@@ -155,8 +169,9 @@ static void follow(struct worker *w, uint32_t node, uint32_t interests, uint64_t
     bool has_changed = interests != s->cursor.interests;
     s->cursor.interests = interests;
     s->confirmed &= interests;
+    bool is_awaited = s->is_polled && !s->is_lost && !s->cursor.is_urgent && s->passed < s->raised;
     if (node == w->node_id) read_own_log(w, s);
-    else if (has_changed || (!s->is_polled && now_ns >= s->retry_ns)) poll_send(w, s);
+    else if (has_changed || is_awaited || (!s->is_polled && now_ns >= s->retry_ns)) poll_send(w, s);
 }
 
 static void follow_nodes(struct worker *w, uint64_t now_ns)
@@ -212,6 +227,32 @@ bool changes_prepare(struct worker *w, enum change_interest interest)
 void changes_wait(struct worker *w, struct changes_waiter *waiter)
 {
     kv_list_append(&w->changes->waiters, &waiter->link);
+}
+
+/* A node below level 7 would hold an urgent poll like any other. */
+void changes_raise_barrier(struct worker *w, struct changes_barrier *b, uint32_t node)
+{
+    struct changes *c = w->changes;
+    if ((c->interests & CHANGES_KEYS) == 0 || feature_level(w) < FEATURE_LEVEL_TOP) return;
+    b->node = b->number == 0 || b->node == node ? node : CHANGES_ALL_NODES;
+    b->number = ++c->barriers;
+    kv_list_each(at, &c->sources)
+    {
+        struct source *s = container_of(at, struct source, link);
+        if (node == CHANGES_ALL_NODES || s->node == node) s->raised = b->number;
+    }
+}
+
+/* The caches have been flushed for a source that is lost. */
+bool changes_have_passed(const struct worker *w, struct changes_barrier b)
+{
+    kv_list_each(at, &w->changes->sources)
+    {
+        const struct source *s = container_of(at, struct source, link);
+        bool is_needed = (b.node == CHANGES_ALL_NODES || s->node == b.node) && s->cursor.interests != 0;
+        if (is_needed && !s->is_lost && s->passed < b.number && s->passed < s->raised) return false;
+    }
+    return true;
 }
 
 static void doubt_lost_sources(struct worker *w, uint64_t now_ns)

@@ -9,7 +9,7 @@
  * cursor, so a page that a link loses is sent again. A record is, little-endian:
  *
  *   u8 kind | u32 keyspace | u32 place | u64 index | u32 size | data */
-enum { HEAD_BYTES = 21, READERS_MAX = 2 * KV_NODES_MAX, BACKLOG_BYTES = 1 << 20 };
+enum { HEAD_BYTES = 21, READERS_MAX = 2 * KV_NODES_MAX, BACKLOG_BYTES = 1 << 20, URGENT_BIT = 0x80 };
 
 struct reader {
     struct kv_list link;
@@ -30,14 +30,15 @@ void change_cursor_put(const struct change_cursor *cursor, uint8_t out[CHANGE_CU
 {
     le64_put(out, cursor->stream);
     le64_put(out + 8, cursor->offset);
-    out[16] = (uint8_t)cursor->interests;
+    out[16] = (uint8_t)(cursor->interests | (cursor->is_urgent ? URGENT_BIT : 0));
 }
 
 bool change_cursor_take(struct kv_slice *bytes, struct change_cursor *out)
 {
     if (bytes->size < CHANGE_CURSOR_BYTES) return false;
     uint32_t interests = bytes->data[16] & (uint32_t)CHANGES_ALL;
-    *out = (struct change_cursor){le64_get(bytes->data), le64_get(bytes->data + 8), interests};
+    bool is_urgent = (bytes->data[16] & URGENT_BIT) != 0;
+    *out = (struct change_cursor){le64_get(bytes->data), le64_get(bytes->data + 8), interests, is_urgent};
     *bytes = kv_slice(bytes->data + CHANGE_CURSOR_BYTES, bytes->size - CHANGE_CURSOR_BYTES);
     return true;
 }
@@ -158,6 +159,7 @@ static struct reader *reader_polls(struct worker *w, uint32_t node, const struct
         reader->has_news = true;
         sum_interests(w);
     }
+    reader->has_news |= cursor->is_urgent;
     reader->polled_ns = env_now_ns(w->env);
     return reader;
 }

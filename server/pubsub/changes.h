@@ -14,7 +14,8 @@
  *
  * (1) Nothing is recorded or polled while nobody listens.
  * (2) A reader gets each record of a node once and in order, or learns that it has missed some.
- * (3) Whenever a changed key may have gone unreported, a CHANGE_FLUSH follows. */
+ * (3) Whenever a changed key may have gone unreported, a CHANGE_FLUSH follows.
+ * (4) The node that answers a write has recorded its changed keys by then. */
 enum change_interest { CHANGES_EVENTS = 1, CHANGES_KEYS = 2, CHANGES_COMMANDS = 4, CHANGES_ALL = 7 };
 
 enum change_kind { CHANGE_EVENT, CHANGE_KEY, CHANGE_FLUSH, CHANGE_COMMAND, CHANGE_KINDS };
@@ -44,6 +45,16 @@ struct changes_waiter { /* woken once, within a tick; kv_list_remove() cancels i
     void (*wake)(struct changes_waiter *waiter);
 };
 void changes_wait(struct worker *w, struct changes_waiter *waiter);
+
+/* A barrier is passed once this node's clients have been given all keys that a node had recorded when it was raised. */
+constexpr uint32_t CHANGES_ALL_NODES = UINT32_MAX;
+struct changes_barrier {
+    uint64_t number; /* It is 0 if there is nothing to wait for. */
+    uint32_t node;
+};
+void changes_raise_barrier(struct worker *w, struct changes_barrier *b,
+                           uint32_t node); /* It adds to what `b` awaits. */
+bool changes_have_passed(const struct worker *w, struct changes_barrier b);
 
 bool changes_init(struct worker *w); /* false: out of memory */
 void changes_free(struct worker *w);

@@ -15,6 +15,7 @@ struct change_cursor {
     uint64_t stream; /* drawn anew whenever the reader loses its place; 0: it has none */
     uint64_t offset;
     uint32_t interests;
+    bool is_urgent; /* The poll is to be answered at once, even without records. */
 };
 enum { CHANGE_CURSOR_BYTES = 17 };
 void change_cursor_put(const struct change_cursor *cursor, uint8_t out[CHANGE_CURSOR_BYTES]);
@@ -37,6 +38,7 @@ struct changes { /* worker.changes */
     uint32_t prepared;          /* by clients that are about to listen */
     uint64_t prepared_until_ns, doubt_ns;
     uint64_t access_serial, directory;
+    uint64_t barriers; /* So many barriers have been raised. */
 };
 
 /* Appends a page for this node's own reader: the next cursor, then records. False: there is nothing to tell yet. */

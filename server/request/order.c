@@ -90,6 +90,13 @@ bool order_has_successor(const struct request *r)
     return view_of(r)->after != nullptr;
 }
 
+bool order_is_paused(const struct request *r)
+{
+    const struct order_position *p = position_of(r);
+    if (p == nullptr || r->body.hops > 0 || p->connection->pause == ORDER_PAUSES_NONE || !r->is_write) return false;
+    return p->before != nullptr || p->connection->pause == ORDER_PAUSES_ALL;
+}
+
 bool order_follows_failure(const struct request *r)
 {
     return view_of(r)->follows_failure;

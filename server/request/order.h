@@ -23,6 +23,9 @@ struct worker;
 
 enum { ORDER_POSITION_BYTES = 40 };
 
+/* These writes of a connection must not begin, because its client may have given up on them. */
+enum order_pause : uint8_t { ORDER_PAUSES_NONE, ORDER_PAUSES_SUCCESSORS, ORDER_PAUSES_ALL };
+
 /* A client's connection usually has one queue, whose id is 0. It has one for each partition on the cluster port, and
  * one for each key in an AP keyspace. Queue 0 and the others are never in use at the same time. */
 struct order_connection {
@@ -32,6 +35,7 @@ struct order_connection {
     uint64_t last_id;        /* The id of the latest request in any queue. */
     bool has_popped;         /* The latest pop has found an element. */
     bool is_scattered;       /* The latest head that was looked at was a write, and began a scattered pipeline. */
+    enum order_pause pause;  /* The gateway sets it. */
 };
 
 /* The requests that have come over one link from another node. */
@@ -64,6 +68,7 @@ bool order_run(struct worker *w);
 bool order_is_queued(const struct request *r);
 bool order_has_predecessor(const struct request *r);
 bool order_has_successor(const struct request *r);
+bool order_is_paused(const struct request *r);        /* It is a write that must not begin yet (enum order_pause). */
 bool order_follows_failure(const struct request *r);  /* Its leader must refuse it, because its predecessor failed. */
 bool order_may_be_overtaken(const struct request *r); /* It was in a batch, and later commands have been submitted. */
 enum kv_err order_shared_error(const struct request *r); /* Returns the timeout that it shares, or KV_OK. */

@@ -268,11 +268,22 @@ static bool pass_or_wait(struct order_position *p, bool passes)
     return passes;
 }
 
+/* A paused request without a predecessor has nothing that would wake it, so it asks again. */
+static bool wait_if_paused(const struct order_position *p, struct request *r)
+{
+    constexpr uint64_t ASK_AGAIN_MS = 5;
+    if (!order_is_paused(r)) return false;
+    if (p->before != nullptr) order_wait(r);
+    else request_park(r, KV_MS(ASK_AGAIN_MS));
+    return true;
+}
+
 bool order_admit(struct request *r)
 {
     struct order_position *p = position_of(r);
     if (p == nullptr) return true;
     assert(!p->is_ready);
+    if (wait_if_paused(p, r)) return false;
     classify(p);
     if (r->body.hops > 0) return pass_or_wait(p, joins_forwarded_run(p));
     p->follows_failure = false;
@@ -313,7 +324,7 @@ bool order_may_propose(const struct request *r, uint32_t partition, uint64_t ter
 {
     const struct order_position *p = position_of(r);
     if (p == nullptr || (p->before == nullptr && !p->follows_failure)) return true;
-    if (p->follows_failure) return false;
+    if (p->follows_failure || order_is_paused(r)) return false;
     const struct request *before = call_at(p->before);
     return before->state == REQUEST_PROPOSED && before->partition == partition &&
            ((before->term == term && before->range_epoch == range_epoch) || MUTANT(run_outlives_epoch));

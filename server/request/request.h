@@ -116,12 +116,14 @@ static inline void request_doubt(struct request *r)
     request_advance(r, REQUEST_IN_DOUBT);
 }
 
+uint32_t request_time_s(struct worker *w); /* Returns the Unix time that this node believes (core/clock.h). */
+
 /* Notes that the write was proposed or forwarded. An earlier attempt that was not refused leaves it in doubt. */
 static inline void request_attempt_began(struct request *r)
 {
     assert(r->outcome != REQUEST_DECIDED);
     if (r->is_in_flight) request_doubt(r);
-    if (r->outcome == REQUEST_UNAPPLIED) r->attempted_wall_s = (uint32_t)(worker_event_wall_ms(r->w) / 1000);
+    if (r->outcome == REQUEST_UNAPPLIED) r->attempted_wall_s = request_time_s(r->w);
     r->is_in_flight = true;
 }
 
@@ -135,6 +137,17 @@ static inline bool request_may_have_applied(const struct request *r)
 {
     return r->is_in_flight || r->outcome != REQUEST_UNAPPLIED;
 }
+
+/* Returns when the write was first sent, if that sending may have taken effect, and else 0. */
+static inline uint32_t request_first_sent_s(const struct request *r)
+{
+    if (!r->is_write) return 0;
+    return r->body.first_sent_s != 0 ? r->body.first_sent_s : request_may_have_applied(r) ? r->attempted_wall_s : 0;
+}
+
+/* Returns true, and leaves the write in doubt, if it must fail because the record of an earlier sending may be gone. */
+bool request_may_be_forgotten(struct request *r);
+#define REQUEST_FORGOTTEN_WHY "it was first sent too long ago to be repeated safely"
 
 /* Returns what a failure must tell the client about the request's effect. */
 static inline enum kv_applied request_applied(const struct request *r)

@@ -4,6 +4,7 @@
 
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
+#include "server/cluster/net/peer_clock.h"
 
 /* Every attempt of a request begins here. This file finds its keyspace, asks the planner, and starts the plan. */
 
@@ -104,12 +105,19 @@ static enum route_choice start_plan(struct request *r, const struct kv_key_rule 
     return handler->route != nullptr && !is_system ? handler->route(r, rule, out) : request_locate(r, rule, out);
 }
 
-/* A partition forgets a write after a while, and would then apply its repeat. The deadline does not rule this out,
- * because the monotonic clock stands still in a suspended machine. */
-static bool may_be_forgotten(const struct request *r)
+uint32_t request_time_s(struct worker *w)
 {
-    return r->attempted_wall_s != 0 && request_may_have_applied(r) &&
-           worker_event_wall_ms(r->w) > (uint64_t)r->attempted_wall_s * 1000 + KV_REPEAT_MS_MAX;
+    return (uint32_t)(peer_clock_now_ms(w) / 1000);
+}
+
+/* A partition forgets a write after a while, and would then apply its repeat. The deadline does not rule this out,
+ * because all clocks may stand still in a suspended machine. So each node that gets the repeat checks its age. */
+bool request_may_be_forgotten(struct request *r)
+{
+    uint64_t first_sent_s = request_first_sent_s(r);
+    if (first_sent_s == 0 || request_time_s(r->w) <= first_sent_s + KV_REPEAT_MS_MAX / 1000) return false;
+    request_doubt(r);
+    return true;
 }
 
 void request_dispatch(struct request *r)
@@ -119,8 +127,8 @@ void request_dispatch(struct request *r)
     assert(info != nullptr && r->state == REQUEST_ROUTING && r->outcome != REQUEST_DECIDED);
     if (w->map->is_stale) map_settle(w);
     if (!order_admit(r)) return;
-    if (may_be_forgotten(r)) {
-        request_fail(r, KV_TIMEOUT, "it was first sent too long ago to be repeated safely");
+    if (request_may_be_forgotten(r)) {
+        request_fail(r, KV_TIMEOUT, REQUEST_FORGOTTEN_WHY);
         return;
     }
     if (is_intercepted(r, &w->handlers[r->body.op])) return;

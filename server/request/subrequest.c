@@ -27,6 +27,7 @@ struct request *subrequest_make(const struct request *parent, struct subrequest 
     if (parent->catalog == CATALOG_CHECKED) r->catalog = CATALOG_CHECKED;
     if (s.shares_key) {
         r->body.sequence = from->sequence;
+        if (parent->is_write) r->body.first_sent_s = request_first_sent_s(parent);
         memcpy(r->body.client, from->client, sizeof from->client);
     }
     if (s.shares_level) {

@@ -12,7 +12,7 @@
 /* Returns true if the transaction is one log entry of the partition `*out`, like any other write. */
 static bool is_one_entry(struct request *r, struct txn_plan *plan, struct partition **out)
 {
-    bool spans = plan->finds_keys;
+    bool spans = plan->finds_keys || plan->has_watch_token;
     *out = spans ? nullptr : request_partition(r->w, plan->keys[0].key);
     for (uint32_t i = 1; i < plan->key_count && !spans; i++) spans = request_partition(r->w, plan->keys[i].key) != *out;
     plan->runs_at_leader = !spans && !plan->is_read_only && plan->has_unloggable_read;

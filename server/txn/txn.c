@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "server/txn/commit/driver.h"
-#include "server/txn/placeholders.h"
+#include "server/txn/missing_keys.h"
 #include "server/txn/schedule/scheduler.h"
 
 enum { PASSES_MAX = 4 }; /* of the scheduler in one call; then the event loop goes on */
@@ -17,7 +17,8 @@ bool txn_init(struct worker *w, const struct script_host *host)
     txn_pacing_init(&s->pacing);
     s->scripts = scripts_create(w, host);
     s->scheduler = scheduler_create(w);
-    return s->scripts != NULL && s->scheduler != NULL;
+    s->missing_keys = missing_keys_create();
+    return s->scripts != NULL && s->scheduler != NULL && s->missing_keys != nullptr;
 }
 
 void txn_free(struct worker *w)
@@ -26,7 +27,7 @@ void txn_free(struct worker *w)
     txn_drivers_free(w);
     scheduler_destroy(w->txn->scheduler);
     scripts_destroy(w->txn->scripts);
-    placeholders_free(w->txn->placeholders);
+    missing_keys_destroy(w->txn->missing_keys);
     txn_recent_free(&w->txn->recent);
     kv_map_free(&w->txn->forgetting);
     kv_map_free(&w->txn->recovering);
@@ -58,6 +59,7 @@ void txn_tick(struct worker *w, uint64_t now_ns)
 {
     txn_drivers_tick(w, now_ns);
     txn_recent_trim(w);
+    missing_keys_tick(w->txn->missing_keys, now_ns);
     txn_pacing_tick(&w->txn->pacing);
     scheduler_tick(w->txn->scheduler, now_ns);
     recovery_tick(w, now_ns);

@@ -28,7 +28,5 @@ void txn_watch_start(struct request *r); /* op_handler.start of TXWATCH */
 void txn_function_start(struct request *r);
 void txn_script_start(struct request *r); /* of SCRIPT and SCRIPTRELAY */
 bool txn_before_propose(struct group *g, struct request *r, struct kv_buf *argument); /* of TXN */
-bool txn_before_mark(struct group *g, struct request *r, struct kv_buf *argument);    /* of TXMARK */
-bool txn_before_clear(struct group *g, struct request *r, struct kv_buf *argument);   /* of KVCLEAR */
 bool txn_refuse_retention(struct request *r); /* op_handler.refuse of KSCREATE and KSALTER */
 #endif

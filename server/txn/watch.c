@@ -1,13 +1,15 @@
 #include <stdlib.h>
 
 #include "client/wire/resp.h"
+#include "server/core/feature.h"
 #include "server/core/limits.h"
 #include "server/request/subrequest.h"
 #include "server/txn/commit/member.h"
 #include "server/txn/txn.h"
 
-/* TXWATCH returns for each key a condition that holds until the key is written or expires. That takes a read for a
- * key that exists, and a log entry (TXMARK) for one that does not.
+/* TXWATCH returns for each key a condition that holds until the key is written or expires. That takes one read, which
+ * brings the key's version, or its token if it is missing (missing_keys.h). Below level 7 a missing key gets a
+ * placeholder instead, by a log entry (TXMARK).
  *
  * The condition also fails once a field of the key has expired. So fields that have expired before are removed first,
  * as they would abort the transaction for no reason. */
@@ -67,15 +69,19 @@ static void take(struct watch *watch, const struct request *asked, struct kv_rep
     uint32_t key = (uint32_t)asked->owner_id;
     bool exists = kv_slice_eq(reply.value, kv_str(":1\r\n"));
     bool is_removal = asked->is_write && !kv_op_has(asked->body.op, KV_CMD_ADDS);
+    bool has_due_fields = reply.err == KV_OK && kv_slice_eq(reply.value, kv_str(":2\r\n"));
+    bool has_removed = watch->conditions[key].test == KV_TXN_EXISTS;
+    exists |= has_due_fields;
     if (is_removal) { /* if it failed, the transaction is only more likely to abort */
-        ask(watch, KV_OP_EXISTS, key);
-    } else if (reply.err == KV_OK && kv_slice_eq(reply.value, kv_str(":2\r\n"))) {
+        watch->conditions[key].test = KV_TXN_EXISTS;
+        ask(watch, KV_OP_TXPEEK, key);
+    } else if (has_due_fields && !has_removed) {
         ask(watch, KV_OP_KVEXPIRE, key);
     } else if (reply.err != KV_OK || (!exists && !kv_slice_eq(reply.value, kv_str(":0\r\n")))) {
         if (reply.err == KV_OK) reply.err = KV_BAD_ARGUMENT; /* the value is a Redis error */
         reply.applied = KV_APPLIED_NO;
         reply_with(watch, reply);
-    } else if (!exists && !asked->is_write) {
+    } else if (!exists && !asked->is_write && feature_level(asked->w) < FEATURE_LEVEL_TOP) {
         ask(watch, KV_OP_TXMARK, key);
     } else {
         watch->conditions[key].test = exists ? KV_TXN_VERSION : KV_TXN_PLACEHOLDER;

@@ -53,6 +53,7 @@ struct fold {
     bool is_short; /* an attempt before has found no room */
     uint64_t floor_bytes; /* space_floor_bytes() */
     struct sweep sweep;
+    struct kv_buf floors; /* The records below these floors were released after they had reached the memtable. */
     struct store_wait *waiters;
     struct log_append barrier;
     uint64_t started_ns, renewed_ns, rows;
@@ -130,6 +131,8 @@ static enum kv_err fold_class(struct fold *f, enum store_class class, struct kv_
     for (; rows_are_before(rows, part.to); fold_rows_next(rows)) {
         row_passed(f);
         if (!rows->deleted && is_written(f, &rows->row)) continue;
+        if (!rows->deleted && class == STORE_DEDUP && sessions_have_released(kv_buf_slice(&f->floors), rows->row.sub))
+            continue;
         enum kv_err err = rows->deleted ? indexer_del(&f->indexer, &rows->row) : indexer_put(&f->indexer, &rows->row);
         if (err != KV_OK) return err;
         f->rows++;
@@ -278,6 +281,7 @@ static void fold_discard(struct job *j)
 {
     struct fold *f = container_of(j, struct fold, job);
     sweep_free(&f->sweep);
+    kv_buf_free(&f->floors);
     free(f->parts);
     free(f->bytes);
     free(f);
@@ -430,6 +434,7 @@ void fold_cut(struct store *s)
         cache_fill_frozen(s);
     }
     sweep_prepare(&f->sweep, s, dedup_rows);
+    if (dedup_rows > 0) sessions_copy_floors(s, &f->floors);
     budget_cut(s);
     seen_cut(s);
     f->waiters = s->waiting;

@@ -314,6 +314,9 @@ bool sessions_take(struct store *s, const struct store_op *op); /* of STORE_DEDU
 bool sessions_get(const struct store *s, struct kv_slice key, struct kv_slice sub, struct kv_slice *value);
 bool sessions_spill(struct store *s); /* into the memtable; false: no memory */
 void sessions_free(struct store *s);
+/* A checkpoint copies the floors at its cut, and leaves out the records below them. */
+void sessions_copy_floors(const struct store *s, struct kv_buf *floors);
+bool sessions_have_released(struct kv_slice floors, struct kv_slice sub);
 
 /* store_pin.c */
 bool checkpoints_are_deferred(const struct store *s);

@@ -160,6 +160,30 @@ void store_release_records(struct store *s, uint32_t origin, const uint8_t id[ST
     if (!session_trim(s, n)) (void)sessions_spill(s);
 }
 
+struct session_floor {
+    uint8_t id[STORE_SESSION_BYTES];
+    uint64_t floor;
+};
+
+void sessions_copy_floors(const struct store *s, struct kv_buf *floors)
+{
+    for (const struct session *n = s->sessions; n != nullptr; n = n->next) {
+        struct session_floor f = {.floor = n->floor};
+        memcpy(f.id, n->id, sizeof f.id);
+        kv_buf_append(floors, &f, sizeof f);
+    }
+}
+
+bool sessions_have_released(struct kv_slice floors, struct kv_slice sub)
+{
+    struct session_floor f;
+    for (size_t at = 0; at + sizeof f <= floors.size; at += sizeof f) {
+        memcpy(&f, floors.data + at, sizeof f);
+        if (memcmp(f.id, sub.data, sizeof f.id) == 0) return dedup_sub_sequence(sequence_of(sub)) < f.floor;
+    }
+    return false;
+}
+
 void sessions_free(struct store *s)
 {
     for (struct session *n; (n = s->sessions) != NULL; free(n)) {

@@ -2,9 +2,13 @@
 import contextlib
 import io
 import os
+import signal
 import socket
 import ssl
+import struct
 import sys
+import threading
+import time
 
 from http_lib import HTTP, PORT, run, until
 from resp_lib import Redis, command, parse
@@ -13,9 +17,10 @@ ENDING = sys.argv[1]
 TLS = None if ENDING == "plain" else ssl.create_default_context(cafile=os.environ["T"] + "/cert.pem")
 admin = Redis(tls=TLS)
 admin("FLUSHALL")
+PID = admin.info("process_id")
 
 
-def ask_encrypted(sock, data, before_end):
+def ask_encrypted(sock, data, before_start, before_end):
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     session = TLS.wrap_bio(incoming, outgoing, server_hostname="127.0.0.1")
     for _ in range(20):
@@ -24,6 +29,7 @@ def ask_encrypted(sock, data, before_end):
             break
         sock.sendall(outgoing.read())
         incoming.write(sock.recv(1 << 16))
+    before_start()
     session.write(data)
     sock.sendall(outgoing.read())
     before_end()
@@ -41,11 +47,12 @@ def ask_encrypted(sock, data, before_end):
     return b"".join(parts)
 
 
-def ask(port, data, before_end=lambda: None):
+def ask(port, data, before_start=lambda: None, before_end=lambda: None):
     """All that comes until the server closes."""
     with socket.create_connection(("127.0.0.1", port), timeout=60) as sock:
         if TLS:
-            return ask_encrypted(sock, data, before_end)
+            return ask_encrypted(sock, data, before_start, before_end)
+        before_start()
         sock.sendall(data)
         before_end()
         sock.shutdown(socket.SHUT_WR)
@@ -78,6 +85,48 @@ def long_pipelines():
     assert replies(b"INCR long\r\n" * 20000) == list(range(1, 20001))
     admin("SET", "large", b"v" * 1000000)
     assert replies(b"GET large\r\n" * 24) == [b"v" * 1000000] * 24
+
+
+WRITES = b"".join(command("INCR", f"late{i % 7}") + command("EVAL", "return redis.call('INCR', KEYS[1])", 1, "late")
+                  for i in range(20))
+
+
+def stall():
+    """Stops the node for longer than a client may take to close without having waited."""
+    os.kill(PID, signal.SIGSTOP)
+    threading.Timer(0.6, os.kill, (PID, signal.SIGCONT)).start()
+
+
+def a_late_end_of_input_loses_no_write():
+    got = replies(b"DBSIZE\r\n" + WRITES, before_start=stall, before_end=lambda: time.sleep(0.4))
+    assert got[2::2] == list(range(1, 21)), got
+    assert replies(b"CLIENT REPLY OFF\r\n" + WRITES, before_start=stall, before_end=lambda: time.sleep(0.4)) == []
+    assert admin("GETDEL", "late") == b"40"
+
+
+def a_client_that_has_timed_out_writes_no_more():
+    for copies, resets in (1, False), (1, True), (20, False):
+        client = Redis(tls=TLS)
+        client("PING")
+        os.kill(PID, signal.SIGSTOP)
+        client.socket.sendall(b"DBSIZE\r\n" + WRITES * copies)
+        time.sleep(0.4)
+        client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", resets, 0))
+        client.close()
+        os.kill(PID, signal.SIGCONT)
+        no_connection_is_left()
+        assert admin("GET", "late") is None, (copies, resets)
+
+
+def a_client_that_closes_at_once_loses_no_write():
+    if TLS:  # The tickets of the session would be unread, so the close would be a reset.
+        return
+    client = Redis()
+    client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)  # The commands and the FIN come together.
+    client.socket.sendall(b"DBSIZE\r\n" + WRITES)
+    client.close()
+    until("all have run", lambda: admin("GET", "late") == b"20")
+    admin("DEL", "late")
 
 
 def blocking_commands_are_cancelled():
@@ -160,6 +209,8 @@ def no_connection_is_left():
     until("only this one", lambda: admin.info("connected_clients") == 1)
 
 
-run(commands, transactions, long_pipelines, blocking_commands_are_cancelled, elements_that_are_there_are_popped,
+run(commands, transactions, long_pipelines, a_late_end_of_input_loses_no_write,
+    a_client_that_has_timed_out_writes_no_more, a_client_that_closes_at_once_loses_no_write,
+    blocking_commands_are_cancelled, elements_that_are_there_are_popped,
     a_closed_client_pops_nothing, subscribers_get_what_was_published, subscriptions_end, http_requests, watches_end,
     websocket_requests_are_answered, no_connection_is_left)

@@ -280,7 +280,28 @@ def redirect(writer):
         assert own.push() == [b"message", b"own", b"hello"]
 
 
+def invalidations_come_before_the_reply():
+    writes = [("SET", "{w}a", 1), ("MSET", "{w}a", 1, *(word for i in range(8) for word in (f"other{i}", 1))),
+              ("EVAL", "redis.call('SET', '{w}a', 1)", 1, "{w}b"), ("EVAL", "redis.call('SET', '{w}a', 1)", 1, "x"),
+              ("FLUSHDB",)]
+    for node in 1, 2, 3:
+        writer, reader = Client(node), Client(node, "CLIENT TRACKING ON")
+        for write in writes * 5:
+            writer("SET", "{w}a", 0)
+            while True:  # A late report of the write before would end the tracking.
+                reader.pushes.clear()
+                reader("GET", "{w}a")
+                reader("PING")
+                if not reader.pushes:
+                    break
+            writer(*write)
+            reader.socket.setblocking(False)
+            assert reader.file.peek(1), f"no invalidation has come before the reply to {write[:2]} on node {node}"
+            reader.socket.settimeout(60)
+
+
 def track_keys():
+    invalidations_come_before_the_reply()
     writer = Client(1, "FLUSHALL")
     assert b"RESP3" in Redis(2)("CLIENT", "TRACKING", "ON")
     redirect(writer)

@@ -246,7 +246,7 @@ static void finish(struct chunks *ch, struct exec *x, const uint8_t *sequence_su
     struct kv_reply reply = {.value = kv_buf_slice(&ch->reply)};
     x->clock_ms = ch->record_ms;
     if (sequence_sub != NULL)
-        dedup_record(x, (struct dedup_id){ch->plan->first_key, sequence_sub}, &reply, DEDUP_LONG_REPLY_BYTES);
+        dedup_record(x, (struct dedup_id){ch->plan->first_key, sequence_sub}, &reply, DEDUP_WHOLE_REPLY_BYTES);
     keep_changes(ch, x);
     if (x->events != NULL) keep_events(ch, x);
 }

@@ -125,8 +125,18 @@ static bool has_due_fields(struct exec *x, const struct exec_entry *e)
            collection_open_row(x, kv_key_slice(&e->key), &e->value, &c) && fields_may_be_due(&c);
 }
 
-static bool condition_holds(struct exec *x, const struct kv_txn_condition *c)
+/* The key is locked, so nothing but an earlier member of the batch can have written it since its token was read. */
+static bool has_token(const struct txn_execution *r, const struct exec_entry *e, uint64_t token)
 {
+    struct store_row row = {.class = STORE_DATA, .key = kv_key_slice(&e->key)};
+    const struct txn_key *key = r->x.locked != nullptr ? txn_plan_find(r->x.locked, row.key) : nullptr;
+    if (key == nullptr || e->live || r->plan->earlier == nullptr) return false;
+    return token != 0 && key->watch_token == token && overlay_change_of(r->plan->earlier, &row) == nullptr;
+}
+
+static bool condition_holds(struct txn_execution *r, const struct kv_txn_condition *c)
+{
+    struct exec *x = &r->x;
     struct exec_entry e;
     if (!exec_load(x, c->key, &e)) return false;
     bool is_string = e.live && e.value.type == VALUE_STRING;
@@ -139,6 +149,7 @@ static bool condition_holds(struct exec *x, const struct kv_txn_condition *c)
         return kv_version_cmp(x->read_version, c->version) == 0 &&
                !(entry_has(x, ENTRY_WATCHED_FIELDS) && has_due_fields(x, &e));
     case KV_TXN_PLACEHOLDER:
+        if (c->version.epoch == TXN_WATCH_TOKEN_EPOCH) return has_token(r, &e, c->version.index);
         return e.is_placeholder && e.value.version_epoch == c->version.epoch &&
                e.value.version_index == c->version.index;
     case KV_TXN_EXISTS: return e.live;
@@ -154,7 +165,7 @@ static bool condition_holds(struct exec *x, const struct kv_txn_condition *c)
 static bool conditions_hold(struct txn_execution *r)
 {
     for (uint32_t i = 0; i < r->plan->body.condition_count; i++) {
-        if (condition_holds(&r->x, &r->plan->body.conditions[i])) continue;
+        if (condition_holds(r, &r->plan->body.conditions[i])) continue;
         r->result->reply.err = KV_CONDITION;
         resp_put_integer(&r->result->value, i);
         return false;
@@ -538,6 +549,14 @@ void txn_record_refusal(struct exec *x, const struct kv_txn_command *txn, const 
     txn_plan_free(&plan);
 }
 
+static void record_sequence(struct txn_execution *r, struct dedup_id id)
+{
+    r->result->is_unrecordable = !txn_sequence_fits(id, r->plan, r->result);
+    if (r->result->is_unrecordable) refuse_over_limit(r, "writes and returns", KV_TXN_BYTES_MAX);
+    txn_sequence_record(&r->x, id, r->plan, r->result);
+    keep_changes(r);
+}
+
 enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, const uint8_t *sequence_sub,
                         struct txn_result *out)
 {
@@ -558,8 +577,7 @@ enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, co
     if (sequence_sub == NULL || MUTANT(txn_retry_runs_again) || !txn_sequence_find(&r.x, sequence_id, p, out)) {
         if (p->idempotency_key.size > 0) run_once(&r);
         else (void)run_body(&r);
-        if (sequence_sub != NULL) txn_sequence_record(&r.x, sequence_id, p, out);
-        if (sequence_sub != NULL) keep_changes(&r);
+        if (sequence_sub != NULL) record_sequence(&r, sequence_id);
     }
     out->reply.value = kv_buf_slice(&out->value);
     exec_free(&r.x);
@@ -602,8 +620,9 @@ void exec_txn(struct exec *x, const struct kv_slice *a, uint32_t n)
     txn_plan_free(&plan);
 }
 
-/* Gives a missing key a version, in a placeholder row that is expired from the start. Any write replaces the row,
- * so a key that was created and deleted again does not look untouched. Replies as EXISTS does, with the version. */
+/* Below level 7, WATCH gives a missing key a version, in a placeholder row that is expired from the start. Any write
+ * replaces the row, so a key that was created and deleted again does not look untouched. Replies as EXISTS does, with
+ * the version. */
 void exec_txmark(struct exec *x, const struct kv_slice *a, uint32_t n)
 {
     struct exec_entry e;

@@ -84,8 +84,11 @@ static enum kv_err check(struct txn_plan *p, size_t *mentions)
         return refuse(p, KV_BAD_ARGUMENT, "a bare transaction has one command and no condition");
     *mentions = t->condition_count;
     p->is_read_only = t->idempotency_key.size == 0;
-    for (uint32_t i = 0; i < t->condition_count; i++)
-        if (t->conditions[i].test == KV_TXN_PLACEHOLDER) p->is_read_only = false; /* TXREAD omits expired rows */
+    for (uint32_t i = 0; i < t->condition_count; i++) {
+        if (t->conditions[i].test != KV_TXN_PLACEHOLDER) continue;
+        p->is_read_only = false; /* TXREAD brings neither placeholders nor tokens. */
+        p->has_watch_token |= t->conditions[i].version.epoch == TXN_WATCH_TOKEN_EPOCH;
+    }
     for (uint32_t i = 0; i < t->command_count; i++) {
         const struct kv_txn_command *c = &t->commands[i];
         const struct kv_op_info *info = kv_op_info(c->op);

@@ -12,8 +12,13 @@ struct txn_key {
     struct kv_version grant; /* of its lock, which is also the version of what is written to it; zero: not locked */
     uint64_t clock_ms;       /* of its partition when it was locked or read */
     bool is_cut;             /* by a boundary of its partition, so it cannot hold a collection (element_key.h) */
+    bool is_written;         /* The batch's effects change its value. */
     uint32_t slot;           /* the coordinator's */
+    uint64_t watch_token;    /* Its leader had this token for it when it was locked (missing_keys.h), or 0. */
 };
+
+/* A condition KV_TXN_PLACEHOLDER with this epoch has a token as its index, and names no row. */
+constexpr uint32_t TXN_WATCH_TOKEN_EPOCH = UINT32_MAX;
 
 struct txn_plan {
     struct kv_txn_body body;
@@ -31,6 +36,9 @@ struct txn_plan {
     bool is_over_budget;
     struct txn_scripts *scripts;     /* set for a batch; apply runs no script */
     struct txn_listings *listings;   /* likewise (txn_listing.h) */
+    const struct overlay *earlier;   /* A batch sets it to the effects of the members before this one. */
+    bool has_watch_token;            /* A condition has a token, so the transaction must lock its keys first. */
+    bool must_keep_reply;            /* A batch sets it if the sender can get the reply again only from the record. */
     bool finds_keys;                 /* some command finds or lists keys, so it needs a batch */
     /* A read in the plan may need more memory than a replica has, or may ask when a key was used. */
     bool has_unloggable_read;
@@ -67,6 +75,7 @@ struct txn_result {
     uint64_t undone_bytes; /* touched by what was rolled back */
     bool script_added_data;
     bool has_flushed;
+    bool is_unrecordable;   /* It was refused because its record could not hold its reply. */
     bool kept_to_declared;  /* its scripts and SORTs read only keys that they name. False too if that is unknown */
     struct slot_span found; /* of the keys that its commands used, if its plan finds keys in a hash keyspace */
     struct kv_reply reply; /* err, value, version and expire_ms, as client/wire/txn.h describes */

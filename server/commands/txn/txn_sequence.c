@@ -6,13 +6,26 @@
 
 enum { MESSAGES_MARK = '|', HEAD_BYTES = 5 }; /* no reply begins with that byte */
 
+static bool keeps_whole_reply(const struct txn_plan *p, const struct txn_result *result)
+{
+    return p->must_keep_reply && result->effects.first != nullptr;
+}
+
+/* The record and the effects on its key travel in one log entry, which also has room for the script's messages. */
+bool txn_sequence_fits(struct dedup_id id, const struct txn_plan *p, const struct txn_result *result)
+{
+    if (!keeps_whole_reply(p, result) || result->value.size <= DEDUP_LONG_REPLY_BYTES) return true;
+    return result->effects.size_bytes + dedup_record_bytes(id, result->value.size) <= KV_TXN_BYTES_MAX;
+}
+
 void txn_sequence_record(struct exec *x, struct dedup_id id, const struct txn_plan *p, const struct txn_result *result)
 {
     struct kv_reply reply = result->reply;
     struct kv_slice messages = p->scripts != NULL ? kv_buf_slice(&p->scripts->messages) : kv_slice(NULL, 0);
+    size_t kept_bytes = keeps_whole_reply(p, result) ? DEDUP_WHOLE_REPLY_BYTES : DEDUP_LONG_REPLY_BYTES;
     reply.value = kv_buf_slice(&result->value);
     if (messages.size == 0 || reply.err != KV_OK || !entry_has(x, ENTRY_RECORDED_MESSAGES)) {
-        dedup_record(x, id, &reply, DEDUP_LONG_REPLY_BYTES);
+        dedup_record(x, id, &reply, kept_bytes);
         return;
     }
     if (messages.size > DEDUP_LONG_REPLY_BYTES) messages.size = 0;
@@ -21,7 +34,7 @@ void txn_sequence_record(struct exec *x, struct dedup_id id, const struct txn_pl
     struct kv_buf both = {0};
     kv_buf_append(&both, head, sizeof head);
     kv_buf_append_slice(&both, messages);
-    if (reply.value.size <= DEDUP_LONG_REPLY_BYTES) kv_buf_append_slice(&both, reply.value);
+    if (reply.value.size <= kept_bytes) kv_buf_append_slice(&both, reply.value);
     reply.value = kv_buf_slice(&both);
     if (both.failed) x->failed = KV_NO_MEMORY;
     else dedup_record(x, id, &reply, both.size);

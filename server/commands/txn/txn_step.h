@@ -131,6 +131,7 @@ struct txn_answer {
     uint32_t value_bytes_max;
     uint64_t clock_ms;
     struct kv_slice items; /* TXLOCK, TXREAD, TXFETCH: one for each, without its key; `data` holds rows */
+    /* In the answer to TXLOCK, an item has the token of a watched missing key in the place of that key. */
 };
 void txn_answer_put(struct kv_buf *out, const struct txn_answer *a); /* more items may be appended */
 bool txn_answer_parse(struct kv_slice bytes, struct txn_answer *out);

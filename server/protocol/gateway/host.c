@@ -10,6 +10,7 @@ enum kv_err host_create(struct worker *w, struct host **out)
     struct host *h = calloc(1, sizeof *h);
     if (h == NULL) return KV_NO_SPACE;
     h->w = w;
+    kv_list_init(&h->held);
     w->routing->prefetch_owner = host_prefetch;
     w->routing->owner_is_gone = host_owner_is_gone;
     host_services_init(h);
@@ -36,6 +37,7 @@ void host_flush(struct host *h)
         else host_io_flush(c);
         c = next;
     }
+    host_io_release(h);
 }
 
 static bool is_welcome(struct gate *g)
@@ -85,6 +87,7 @@ void host_each(struct host *h, const char *gate_name, bool (*each)(void *context
 
 void host_tick(struct host *h, uint64_t now_ns)
 {
+    host_look_for_stall(h, now_ns);
     measure_rate(h, now_ns);
     send_away_if_unable(h);
     if (h->access_serial != access_serial(h->w)) close_revoked(h);
@@ -93,7 +96,7 @@ void host_tick(struct host *h, uint64_t now_ns)
     for (struct conn *c = h->conns, *next; c != NULL; c = next) {
         next = c->next;
         busy_count += c->gate.pending > 0 || c->writing || c->blocked;
-        has_departed |= conn_has_departed(c);
+        has_departed |= host_tick_departure(c, now_ns);
         host_conn_tick(c, now_ns);
     }
     h->busy_count = busy_count;

@@ -18,6 +18,7 @@ struct worker *host_worker(struct gate *g)
 static void buffers_free(struct conn *c)
 {
     assert(c->dead);
+    kv_list_remove(&c->in_held);
     kv_buf_free(&c->in);
     kv_buf_free(&c->out);
     kv_buf_free(&c->sending);
@@ -51,6 +52,7 @@ void host_conn_reap(struct conn *c)
 
 void host_conn_close(struct conn *c)
 {
+    kv_list_remove(&c->in_held);
     if (c->open) c->h->w->env->ops->close(c->h->w->env, &c->socket);
 }
 
@@ -68,8 +70,8 @@ static void on_close(struct env_conn *s, enum kv_err err)
                 c->gate.peer.port,
                 err == KV_TIMEOUT ? "its machine acknowledges nothing (limit.silence)" : kv_err_text(err));
     if (c->is_plain) plain_clients_note(&c->h->plain_clients, &c->gate, env_now_ns(c->h->w->env));
-    host_note_departure(c);
     c->open = false;
+    host_note_departure(c);
     c->dead = true;
     c->gate.ops->close(&c->gate);
     buffers_free(c);

@@ -4,7 +4,16 @@
 #include "server/protocol/gateway/host.h"
 #include "server/protocol/gateway/plain_clients.h"
 #include "server/protocol/gateway/traffic.h"
+#include "server/pubsub/changes.h"
 #include "server/request/request.h"
+
+enum departure : uint8_t { /* host_departure.c has the rules. */
+                           DEPARTURE_NONE,
+                           DEPARTURE_PROMPT,    /* The client closed directly after its last command. */
+                           DEPARTURE_DOUBTED,   /* It closed its sending side after a wait, and may have given up. */
+                           DEPARTURE_LISTENING, /* It has acknowledged a reply since. */
+                           DEPARTURE_GIVEN_UP
+};
 
 /* Private to the files of the connection host. It knows a protocol only by its gate_ops.
  *
@@ -16,6 +25,7 @@
  *   host_budget.c    its part in limit.client_memory
  *   host_requests.c  its requests in flight, and their flow control
  *   host_stall.c     whether its peer still reads
+ *   host_departure.c whether its peer still wants its writes after it has closed
  *   host_services.c  what a gate may ask of the node
  *
  * A connection is
@@ -69,8 +79,12 @@ struct conn {
         size_t gap_bytes;    /* of `out`, before the last use */
         size_t held_bytes;
     } shared;
-    uint64_t submitted_ns;         /* When it last submitted a request. */
-    bool has_given_up;             /* See host_note_departure(). */
+    uint64_t read_ns, busy_ns; /* Input was last read then, and requests have been pending since then. */
+    uint64_t departed_bytes;   /* This was written_bytes when its client departed. */
+    enum departure departure;
+    /* The replies in `out` and in `sending` leave only after the invalidations of their writes (pubsub/changes.h). */
+    struct changes_barrier out_barrier, sending_barrier;
+    struct kv_list in_held;        /* It is in host.held while `sending` waits for its barrier. */
     struct order_connection order; /* The queues of a client. */
     struct order_link link_order;  /* The queues that another node forwards. */
     struct budget_account account;
@@ -99,6 +113,8 @@ struct host {
     struct front fronts[FRONTS_MAX];
     struct gate_services services;
     struct conn *conns, *dirty;
+    struct kv_list held;
+    uint64_t awake_ns, resumed_ns; /* The event loop last ran then, and last ran again after a stall. */
     uint32_t count, node_count; /* of all connections; of those from other nodes */
     /* Connections accepted beyond limit.connections, until they show whether they are nodes or probes. */
     struct conn *probation[PROBATION_MAX];
@@ -159,6 +175,7 @@ void host_io_on_bytes(struct env_conn *s, struct kv_slice bytes);
 void host_io_update_reading(struct conn *c); /* after anything that (3) depends on has changed */
 void host_io_stop_reading(struct conn *c);
 void host_io_flush(struct conn *c); /* at the end of a turn: resumes input, sends output, closes if it has finished */
+void host_io_release(struct host *h); /* Sends the output that has passed its barrier. */
 size_t host_io_unsent_bytes(const struct conn *c);
 
 /* host_shared.c; both may close any client's connection */
@@ -174,15 +191,20 @@ void host_budget_evict(struct budget_account *a, size_t bytes);
 /* host_requests.c */
 enum kv_err host_submit(struct gate *g, const struct kv_request *body); /* gate_services.submit */
 void host_expire_closing(struct host *h); /* the requests of closing connections reach their deadlines now */
-static inline bool conn_has_departed(const struct conn *c)
-{
-    return c->gate.pending > 0 && !c->gate.is_node && (c->dead || c->has_input_ended);
-}
-void host_note_departure(struct conn *c);                   /* Its input has just ended, or its socket has closed. */
-void host_expire_departed(struct host *h, uint64_t now_ns); /* their writes are patient no more (request/patience.h) */
+bool host_is_owner(const struct request *r); /* A connection has submitted it. */
 bool host_owner_is_gone(const struct request *r);
 void host_reply(struct conn *c, const struct kv_reply *reply);     /* gives it to the gate */
 void host_uncount(struct conn *c);                                 /* one pending request less */
+
+/* host_departure.c */
+void host_note_departure(struct conn *c); /* Its input has just ended, or its socket has closed. */
+void host_note_input(struct conn *c);     /* Call it before the input is fed to the gate. */
+bool host_withholds_replies(struct conn *c);
+void host_look_for_stall(struct host *h, uint64_t now_ns);
+void host_watch_departure(struct conn *c); /* Call it after its output has moved. */
+/* Returns whether the client has departed while it has requests. If any has, call host_expire_departed(). */
+bool host_tick_departure(struct conn *c, uint64_t now_ns);
+void host_expire_departed(struct host *h, uint64_t now_ns);
 
 /* host_services.c */
 void host_services_init(struct host *h);

@@ -40,7 +40,7 @@ void host_io_stop_reading(struct conn *c)
 static void conn_feed(struct conn *c, struct kv_slice bytes)
 {
     if (c->dead || c->gate.closing) return;
-    worker_clock_forget(c->h->w);
+    if (bytes.size == 0) worker_clock_forget(c->h->w);
     bool buffered = c->in.size > 0;
     if (buffered) {
         kv_buf_append_slice(&c->in, bytes);
@@ -65,8 +65,8 @@ static void conn_feed(struct conn *c, struct kv_slice bytes)
 static void input_ended(struct conn *c)
 {
     if (c->socket.why == NULL) {
-        host_note_departure(c);
         c->has_input_ended = true;
+        host_note_departure(c);
     } else if (!c->gate.closing) {
         JOURNAL(c->h->w->journal, client, WARN, "tls-refused", "peer=%s:%u why=\"%s\"", c->gate.peer.host,
                 c->gate.peer.port, c->socket.why);
@@ -87,6 +87,8 @@ void host_io_on_bytes(struct env_conn *s, struct kv_slice bytes)
     if (conn_is_leaving(c)) return; /* an I/O thread had read it; the last reply may be on its way */
     if (!c->gate.is_node) c->h->input_bytes += bytes.size;
     if (c->blocked) c->heard_ns = env_now_ns(w->env);
+    worker_clock_forget(w);
+    host_note_input(c);
     conn_feed(c, bytes);
     w->host_events->took(w, bytes.size);
 }
@@ -130,6 +132,16 @@ static void write_done(struct env_write *write, enum kv_err err)
     else if (!c->dead && more) host_touch(&c->gate);
 }
 
+/* The connection counts as writing meanwhile, so later output collects in `out`. */
+static void hold_back(struct conn *c)
+{
+    c->sending_barrier = c->out_barrier;
+    if (c->out.size == 0 && c->gate.pending == 0) c->out_barrier = (struct changes_barrier){};
+    c->writing = true;
+    c->progress_ns = env_now_ns(c->h->w->env);
+    kv_list_append(&c->h->held, &c->in_held);
+}
+
 static void write_begin(struct conn *c, bool is_finished)
 {
     assert(!c->writing && c->sending.size == 0);
@@ -142,7 +154,21 @@ static void write_begin(struct conn *c, bool is_finished)
     }
     c->sent = 0;
     c->is_sending_last = is_finished && c->out.size == 0 && !c->out.failed && !c->sending.failed;
-    if (c->sending.size > 0 || (c->is_sending_last && c->owes_alert)) write_next(c);
+    if (c->sending.size > 0 && c->out_barrier.number != 0) hold_back(c);
+    else if (c->sending.size > 0 || (c->is_sending_last && c->owes_alert)) write_next(c);
+}
+
+/* It runs after all connections have been flushed, so the invalidations are written first. */
+void host_io_release(struct host *h)
+{
+    kv_list_each(at, &h->held)
+    {
+        struct conn *c = container_of(at, struct conn, in_held);
+        if (!changes_have_passed(h->w, c->sending_barrier)) continue;
+        kv_list_remove(at);
+        c->writing = false;
+        write_next(c);
+    }
 }
 
 size_t host_io_unsent_bytes(const struct conn *c)
@@ -162,7 +188,8 @@ void host_io_flush(struct conn *c)
     if (c->has_input_ended && c->gate.ops->input_ended(&c->gate) && !c->blocked) c->gate.closing = true;
     if (c->gate.ops->seal != NULL) c->gate.ops->seal(&c->gate);
     bool is_finished = (c->gate.closing || (conn_is_leaving(c) && !c->blocked)) && c->gate.pending == 0;
-    if (!c->writing) write_begin(c, is_finished);
+    if (!c->writing && !host_withholds_replies(c)) write_begin(c, is_finished);
+    if (c->departure == DEPARTURE_DOUBTED) host_watch_departure(c);
     host_budget_trim(c);
     if (c->out.failed || c->sending.failed || (is_finished && !c->writing && c->out.size == 0)) host_conn_close(c);
 }

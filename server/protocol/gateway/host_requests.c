@@ -72,6 +72,9 @@ static void request_done(struct request *r, const struct kv_reply *reply)
     if (r->command->needs_client) c->is_listening = false;
     if (!c->gate.is_node) traffic_end(&c->h->traffic, &c->gate, r, reply);
     if (!host_answered(&c->gate)) return;
+    if (c->departure == DEPARTURE_DOUBTED) c->order.pause = ORDER_PAUSES_ALL;
+    if (r->w->changes_wanted != 0 && r->is_write && !c->gate.is_node && r->plan != PLAN_QUORUM)
+        changes_raise_barrier(r->w, &c->out_barrier, r->plan == PLAN_FAN_OUT ? CHANGES_ALL_NODES : reply->node);
     /* This link is about to end. The other node then repeats what has no answer, but it would pass a "maybe" on. */
     if (c->gate.is_node && c->h->stopping && reply->err == KV_CLOSED && reply->applied == KV_APPLIED_MAYBE) return;
     if (r->command->read_undeclared && c->gate.ops->read_undeclared != NULL)
@@ -89,27 +92,9 @@ void host_expire_closing(struct host *h)
     }
 }
 
-/* A client that closes directly after sending wants its commands to run. One that has waited first has timed out. */
-void host_note_departure(struct conn *c)
+bool host_is_owner(const struct request *r)
 {
-    enum { WAITED_MS = 250 };
-    if (!c->has_input_ended) c->has_given_up = worker_event_now_ns(c->h->w) > c->submitted_ns + KV_MS(WAITED_MS);
-}
-
-/* A library that has timed out sends its writes again on another connection. So they must not start much later, either
- * after a failover or after an earlier command of their pipeline. */
-void host_expire_departed(struct host *h, uint64_t now_ns)
-{
-    uint64_t place = 0;
-    for (struct request *r; (r = request_open_next(h->w, &place)) != NULL;) {
-        if (r->command == nullptr || !r->is_write || r->plan == PLAN_LARGE) continue;
-        const struct request *asked = client_command_first_call(r->command);
-        if (asked->done != request_done || !conn_has_departed(asked->owner)) continue;
-        bool is_left_waiting = order_has_predecessor(r) && ((const struct conn *)asked->owner)->has_given_up;
-        if (!is_left_waiting && (now_ns < r->patient_ns + request_timeout_ns(r) || !request_is_patient_still(r)))
-            continue;
-        request_update_deadline(r, DEADLINE_GIVEN_UP);
-    }
+    return r->done == request_done;
 }
 
 bool host_owner_is_gone(const struct request *r)
@@ -194,7 +179,7 @@ static void start(struct gate *g, const struct kv_request *body, size_t cost, ui
     command->is_probed = g->is_resending;
     if (g->ops->outlasts_elections && !g->is_parked && body->deadline_ms == 0) r->patient_ns = worker_event_now_ns(w);
     if (body->led_only) note_connected(c, r);
-    c->submitted_ns = worker_event_now_ns(w);
+    if (g->pending == 0 && !c->blocked) c->busy_ns = worker_event_now_ns(w);
     g->pending++;
     c->window_bytes += cost;
     c->h->window_bytes += cost;

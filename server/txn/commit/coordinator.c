@@ -5,6 +5,7 @@
 #include "server/cluster/net/peer.h"
 #include "server/cluster/net/peer_clock.h"
 #include "server/core/archive_clock.h"
+#include "server/pubsub/changes.h"
 #include "server/replica/group/state.h"
 #include "server/txn/commit/forget.h"
 #include "server/txn/commit/receipt.h"
@@ -138,9 +139,24 @@ static void reply_for_one(const struct coordinator *c, struct txn_member *m)
     txn_member_succeed(m, c->driver.reply);
 }
 
+/* The participants report the changed keys only when they resolve, which is after the clients have been answered. The
+ * keys are locked until then, so a tracking client that is told now cannot read the old values again. */
+static void report_changed_keys(const struct coordinator *c)
+{
+    const struct txn_plan *plan = &c->space.plan;
+    for (const struct txn_key *k = plan->keys; k < plan->keys + plan->key_count; k++) {
+        if (!k->is_written && c->large == nullptr) continue;
+        struct change_record change = {CHANGE_KEY, c->driver.keyspace,
+                                       .data = kv_key_user(c->space.cache.kind, k->key)};
+        if (change.data.size > KV_SHORT_KEY_BYTES_MAX) change.kind = CHANGE_FLUSH; /* Only its digest is at hand. */
+        changes_record(c->driver.w, &change);
+    }
+}
+
 enum commit_event do_reply(struct coordinator *c)
 {
     assert(!c->is_evicted);
+    if (c->machine.mode != COMMIT_ONE_PHASE && changes_are_wanted(c->driver.w, CHANGES_KEYS)) report_changed_keys(c);
     coordinator_pin(c, true); /* A reply may charge the budget. */
     kv_list_each(at, &c->batch.members)
     {
@@ -406,7 +422,7 @@ static bool may_be_optimistic(const struct coordinator *c)
     kv_list_each(at, &b->members)
     {
         const struct txn_member *m = txn_member_at(at);
-        if (m->has_met_full_disk || txn_member_lane(m) == TXN_LANE_SLOW) return false;
+        if (m->has_met_full_disk || m->plan.has_watch_token || txn_member_lane(m) == TXN_LANE_SLOW) return false;
         if (m->request_bytes > TXN_SHARING_BYTES_MAX || m->plan.key_count > TXN_SHARING_KEYS_MAX) return false;
     }
     return true;

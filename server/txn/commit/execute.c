@@ -106,6 +106,7 @@ static enum kv_err run(struct round *r, struct txn_member *m)
         plan.keys = c->space.plan.keys; /* These have their grants, and include the keys that scripts have found. */
         plan.key_count = c->space.plan.key_count;
     }
+    plan.earlier = &c->effects;
     m->scripts.miss_count = m->listings.miss_count = &c->space.cache.miss_count;
     c->space.cache.found = &m->found;
     if (r->view != nullptr) txn_view_begin_member(r->view);
@@ -374,7 +375,8 @@ static void remove_ended_members(struct coordinator *c)
         struct txn_member *m = txn_member_at(at);
         if (m->request != nullptr && request_is_orphan(m->request))
             txn_member_fail(m, (struct kv_reply){.err = KV_CLOSED});
-        if (!txn_member_may_stay(m) || !txn_member_is_in_order(m, m->batch)) txn_batch_remove(m);
+        if (!txn_member_may_stay(m) || !txn_member_is_in_order(m, m->batch) || order_is_paused(m->request))
+            txn_batch_remove(m);
         else m->wait = c->batch.wait;
     }
     if (c->batch.has_lost_effects && !MUTANT(txn_batch_keeps_failed)) execute_drop_results(c);

@@ -1,5 +1,6 @@
 #include <stdio.h>
 
+#include "client/base/endian.h"
 #include "client/base/hash.h"
 #include "server/txn/commit/coordinator.h"
 
@@ -243,6 +244,7 @@ static enum kv_err take_grant(struct coordinator *c, uint32_t slot, const struct
     if (d->phase == TXN_READ) return KV_OK;
     if (key != nullptr) key->grant = item->grant;
     if (key != nullptr) key->is_cut = item->is_cut;
+    if (key != nullptr) key->watch_token = item->key.size == sizeof(uint64_t) ? le64_get(item->key.data) : 0;
     if (slot > 0) return KV_OK;
     if (d->header.id.grant.index == 0) d->header.id.grant = item->grant;
     d->renews = true;

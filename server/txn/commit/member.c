@@ -37,6 +37,7 @@ bool txn_member_init(struct txn_member *m, struct request *r, enum kv_key_kind k
     m->seed = worker_random(r->w);
     m->plan.is_logged_read = m->guest.is_guest ? m->guest.header.is_logged : plan_is_logged_read(r->reason);
     m->plan.is_read_only &= !m->plan.is_logged_read;
+    m->plan.must_keep_reply = r->body.sequence != 0; /* A Redis command at its origin has no sequence number yet. */
     m->is_reader = m->plan.is_read_only;
     m->share_max = server_limits.txn_batch_requests;
     for (uint32_t i = 0; i < r->body.arg_count; i++) m->request_bytes += sizeof *r->body.args + r->body.args[i].size;
@@ -152,6 +153,8 @@ static bool has_sources(const struct txn_member *m)
 
 bool txn_member_may_run(struct txn_member *m)
 {
+    if (txn_member_may_stay(m) && request_may_be_forgotten(m->request))
+        txn_member_fail(m, (struct kv_reply){.err = KV_TIMEOUT, .detail = kv_str(REQUEST_FORGOTTEN_WHY)});
     if (m->guest.is_guest && txn_member_may_stay(m) && !has_sources(m)) m->guest.verdict = TXN_NO_SOURCE;
     return txn_member_may_stay(m) && txn_member_is_in_order(m, m->batch);
 }
@@ -205,7 +208,8 @@ enum kv_err txn_member_run(struct txn_member *m, const struct txn_plan *plan, st
     if (m->is_unrecorded) overlay_clear(&m->result.effects);
     m->has_effects = m->result.effects.first != NULL;
     if (m->scripts.has_crashed) txn_member_refuse(m, KV_BAD_ARGUMENT, SCRIPT_CRASHED);
-    else if (m->scripts.needs_origin) m->guest.verdict = TXN_GIVEN_UP;
+    else if (m->scripts.needs_origin || (m->guest.is_guest && m->result.is_unrecordable))
+        m->guest.verdict = TXN_GIVEN_UP;
     else if (m->guest.is_guest && !m->guest.header.has_audience && script_session_messages(&m->scripts).size > 0)
         m->guest.verdict = TXN_NO_AUDIENCE;
     return err;

@@ -38,7 +38,7 @@ struct txn_state { /* worker.txn */
     uint64_t contended_until_ns;     /* the latest of them */
 
     struct txn_scheduler *scheduler;
-    struct placeholders *placeholders; /* NULL before the first */
+    struct missing_keys *missing_keys;
 };
 
 #define TXN_BUSY(why) ((struct kv_reply){.err = KV_BUSY, .retry_after_ms = 20, .detail = kv_str(why)})

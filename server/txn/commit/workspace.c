@@ -326,8 +326,10 @@ enum kv_err txn_workspace_attach_wants(struct txn_workspace *s)
 static bool add_change(struct txn_workspace *s, const struct store_op *change)
 {
     const struct txn_key *owner = txn_cache_owner(&s->cache, change);
-    if (owner != NULL) txn_change_put(&s->data[owner->slot].bytes, change);
-    return owner != NULL;
+    if (owner == nullptr) return false;
+    txn_change_put(&s->data[owner->slot].bytes, change);
+    s->plan.keys[owner - s->plan.keys].is_written |= change->row.class == STORE_DATA;
+    return true;
 }
 
 enum kv_err txn_workspace_attach_effects(struct txn_workspace *s, struct overlay *effects, struct kv_slice writes)

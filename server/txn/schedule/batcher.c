@@ -427,7 +427,7 @@ static bool place(struct pass *p, struct transaction *t)
 {
     struct txn_member *m = &t->member;
     if (dismiss(p, t) || (txn_member_is_first(m) && (!errands_list_keys(t) || !errands_run_alone(t)))) return false;
-    if (m->runs_alone) return true;
+    if (m->runs_alone || order_is_paused(m->request)) return true;
     home_look_ahead(t);
     bool follows = !txn_member_is_first(m);
     const struct txn_member *before = txn_member_before(m);

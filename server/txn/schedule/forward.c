@@ -73,6 +73,7 @@ static void answered(struct request *sent, const struct kv_reply *reply)
         !MUTANT(batch_forgets_sequence)) { /* (2) */
         memcpy(r->body.client, sent->body.client, sizeof r->body.client);
         r->body.sequence = sent->body.sequence;
+        r->body.first_sent_s = sent->body.first_sent_s != 0 ? sent->body.first_sent_s : sent->attempted_wall_s;
         request_doubt(r);
     }
     t->sending.request = NULL;

@@ -24,7 +24,7 @@ void home_take(struct request *r, const struct kv_key_rule *rule, struct txn_pla
     struct transaction *t = transaction_make(r, rule->kind, plan, NULL);
     if (t == NULL) return;
     t->is_homebound = is_homebound;
-    t->member.needs_two_phases = !may_be_in_one_partition;
+    t->member.needs_two_phases = !may_be_in_one_partition || t->member.plan.has_watch_token;
     home_return(t);
 }
 

@@ -335,6 +335,7 @@ static const struct env_ops sim_env_ops = {
     .read = sim_net_read,
     .close = sim_net_close,
     .is_hung_up = sim_net_is_hung_up,
+    .quiet_ns = sim_net_quiet_ns,
 };
 
 /* One entry at a time. */

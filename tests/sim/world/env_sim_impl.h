@@ -101,6 +101,7 @@ void sim_net_write(struct env *e, struct env_conn *c, struct env_write *w);
 void sim_net_read(struct env *e, struct env_conn *c, bool on);
 void sim_net_close(struct env *e, struct env_conn *c);
 bool sim_net_is_hung_up(struct env *e, struct env_conn *c);
+uint64_t sim_net_quiet_ns(struct env *e, struct env_conn *c);
 void sim_net_killed(struct env_sim *p, enum sim_death how); /* the process just died */
 void sim_net_started(struct sim_host *h);                   /* packets of old connections now get refused */
 void sim_net_healed(struct sim *s, struct sim_host *from, struct sim_host *to);

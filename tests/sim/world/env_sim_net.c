@@ -542,6 +542,12 @@ bool sim_net_is_hung_up(struct env *e, struct env_conn *c)
     return c->impl == NULL || end_is_hung_up(c->impl);
 }
 
+uint64_t sim_net_quiet_ns(struct env *, struct env_conn *c)
+{
+    const struct pipe *in = c->impl != nullptr ? inbound(c->impl) : nullptr;
+    return in != nullptr && in->fin && in->fin_arrival > in->arrival_last ? in->fin_arrival - in->arrival_last : 0;
+}
+
 bool sim_close_is_under_way(struct sim *s, const struct sim_host *dialler)
 {
     for (struct sim_tcp *t = s->tcp_first; t != NULL; t = t->next) {

@@ -26,6 +26,7 @@ static uint32_t maps, data_requests;
 static uint8_t seen_client[16];
 static uint64_t seen_sequences[16];
 static uint32_t seen_pinned_epoch, seen_deadline_ms;
+static uint32_t seen_first_sent_s;
 
 static void slot_key(uint16_t slot, struct kv_key *out)
 {
@@ -97,6 +98,7 @@ static bool serve(struct fake *f, const struct kv_request *q, struct kv_reply *r
     memcpy(seen_client, q->client, sizeof seen_client);
     seen_pinned_epoch = q->pinned ? q->range_epoch : 0;
     seen_deadline_ms = q->deadline_ms;
+    seen_first_sent_s = q->first_sent_s;
     ck_assert(q->pinned || kv_op_route(q->op) == KV_CMD_ROUTE_NODE);
     reply->partition = q->partition;
     reply->range_epoch = epoch;
@@ -457,36 +459,22 @@ START_TEST(maybe_is_not_washed_off_by_a_later_no)
 }
 END_TEST
 
-static const struct env_ops *real_ops;
-
-static uint64_t wall_after_suspension(struct env *e)
+START_TEST(a_repeated_write_says_when_it_was_first_sent)
 {
-    return real_ops->wall_ns(e) + KV_MS(KV_DEDUP_MS);
-}
-
-START_TEST(a_write_in_doubt_is_not_repeated_after_a_suspension)
-{
-    static struct env_ops resumed;
     struct ask a, later;
+    uint64_t began_s = env_wall_ms(env) / 1000;
     cut_after = true;
     ask_start(&a, KV_OP_KVPUT, "{3}k", 5000);
     RUN_UNTIL(uv, data_requests == 1);
+    ck_assert_uint_eq(seen_first_sent_s, 0);
     cut_after = false;
-    real_ops = env->ops;
-    resumed = *real_ops;
-    resumed.wall_ns = wall_after_suspension;
-    env->ops = &resumed;
     RUN_UNTIL(uv, a.ended == 1);
-    ck_assert_uint_eq(data_requests, 1);
-    ck_assert_int_eq(a.result.applied, KV_APPLIED_MAYBE);
+    ck_assert_int_eq(a.result.err, KV_OK);
+    ck_assert(seen_first_sent_s >= began_s && seen_first_sent_s <= env_wall_ms(env) / 1000);
 
-    cut_after = true; /* A write that begins after the suspension is repeated as usual. */
     ask_start(&later, KV_OP_KVPUT, "{3}k", 5000);
-    RUN_UNTIL(uv, data_requests == 2);
-    cut_after = false;
     RUN_UNTIL(uv, later.ended == 1);
-    ck_assert_int_eq(later.result.err, KV_OK);
-    env->ops = real_ops;
+    ck_assert_uint_eq(seen_first_sent_s, 0);
 }
 END_TEST
 
@@ -727,7 +715,7 @@ int main(void)
     tcase_add_test(t, no_answer_after_a_refusal_is_maybe_and_names_both);
     tcase_add_test(t, what_a_node_said_of_the_partition_outlives_that_none_is_reached);
     tcase_add_test(t, maybe_is_not_washed_off_by_a_later_no);
-    tcase_add_test(t, a_write_in_doubt_is_not_repeated_after_a_suspension);
+    tcase_add_test(t, a_repeated_write_says_when_it_was_first_sent);
     tcase_add_test(t, after_a_maybe_the_retry_s_own_answer_settles_it);
     tcase_add_test(t, a_hint_beyond_the_deadline_ends_the_call_now);
     tcase_add_test(t, a_dead_node_is_left_for_its_peer);

@@ -200,12 +200,13 @@ START_TEST(a_retried_pop_gets_its_large_element)
 }
 END_TEST
 
-START_TEST(a_retry_whose_reply_was_too_long_to_keep_is_not_applied_again)
+START_TEST(a_retried_pop_gets_all_of_a_long_reply)
 {
     start_with_keys(1);
     push_large_elements(4);
     ck_assert_mem_eq(attempt("LPOP jobs 3"), "*3\r\n", 4);
-    ck_assert_str_eq(attempt("LPOP jobs 3"), "done before; the reply was too long to keep");
+    ck_assert_mem_eq(attempt("LPOP jobs 3"), "*3\r\n", 4);
+    ck_assert_uint_gt(last.text.size, 3 * sizeof large_element);
     ck_assert_int_eq(last.applied, KV_APPLIED_YES);
     ck_assert_str_eq(ask(1, "LLEN jobs"), ":1\r\n");
     finish();
@@ -216,5 +217,4 @@ SHARED_START_MAIN("retry", (struct cluster_options){.nodes = 3}, a_forwarded_flu
                   a_retry_spares_newer_writes, a_half_done_del_is_completed_after_a_merge,
                   a_flush_that_times_out_is_uncertain, a_bad_range_deletes_nothing,
                   a_retried_pop_gets_its_large_element, a_large_del_whose_reply_is_lost_runs_once_across_a_split,
-                  a_client_may_retry_a_large_del_after_a_split_or_merge,
-                  a_retry_whose_reply_was_too_long_to_keep_is_not_applied_again)
+                  a_client_may_retry_a_large_del_after_a_split_or_merge, a_retried_pop_gets_all_of_a_long_reply)

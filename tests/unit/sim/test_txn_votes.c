@@ -394,10 +394,11 @@ END_TEST
 
 /* A node loses the answer to a write that it has forwarded, and is suspended until the leader has forgotten the write.
  * A jump of the wall clocks stands for a long suspension. */
-START_TEST(a_node_that_returns_after_the_record_has_expired_does_not_resend)
+static void suspend_origin(const char *increment, bool has_own_clock_moved)
 {
     uint32_t origin = start_apart(), leader = leader_of("a");
-    send_line(origin, "INCR a", &answer);
+    (void)ask(origin, "EVAL return(redis.call('incr',KEYS[1])) 1 b"); /* The leader learns the script. */
+    send_line(origin, increment, &answer);
     run_for(500000);
     set_link(leader, origin, false);
     peer_drop_link(cluster_worker(cluster, origin)->peers, leader, "the test drops it");
@@ -405,12 +406,20 @@ START_TEST(a_node_that_returns_after_the_record_has_expired_does_not_resend)
     run_for(KV_SECONDS(5));
     ck_assert_str_eq(ask(leader, "GET a"), "$1\r\n1\r\n");
     for (uint32_t node = 1; node <= 3; node++)
-        sim_host_wall_jump(cluster_host(cluster, node), (int64_t)KV_MS(3 * KV_DEDUP_MS));
+        if (node != origin || has_own_clock_moved)
+            sim_host_wall_jump(cluster_host(cluster, node), (int64_t)KV_MS(3 * KV_DEDUP_MS));
     set_link(leader, origin, true);
     (void)wait_for(&answer);
     ck_assert_str_eq(ask(leader, "GET a"), "$1\r\n1\r\n");
     ck_assert_int_eq(answer.applied, KV_APPLIED_MAYBE);
     end();
+}
+
+START_TEST(a_node_that_returns_after_the_record_has_expired_does_not_resend)
+{
+    suspend_origin("INCR a", true);
+    suspend_origin("INCR a", false);
+    suspend_origin("EVAL return(redis.call('incr',KEYS[1])) 1 a", false);
 }
 END_TEST
 
