@@ -54,7 +54,7 @@ enum kv_err env_uv_err(int uv)
     case UV_ENOTCONN:
     case UV_EPIPE: return KV_CLOSED;
     case UV_ETIMEDOUT: return KV_TIMEOUT;
-    case UV_EAI_NONAME:
+    case UV_EAI_NONAME: return KV_NOT_FOUND;
     case UV_EHOSTUNREACH:
     case UV_ENETUNREACH:
     case UV_ENETDOWN:

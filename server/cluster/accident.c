@@ -53,6 +53,7 @@ void accident_open(struct worker *w)
     l->disputed_until_ns = env_now_ns(w->env) + KV_MS(DISPUTED_MS);
 }
 
+/* A refusal has no field for PEER_MEMBER_EXPECTED. Released nodes append it to the text, so it is a wire format. */
 void accident_refused(struct worker *w, const char *refusal, const struct env_addr *from)
 {
     struct lineage *l = w->lineage;

@@ -146,9 +146,13 @@ def every_write_minds_preconditions():
     one("DELETE", "/v1/faults")
     one("PUT", url("k"), "2", If_Match=tag + ",", If_Unmodified_Since=DATE, If_Modified_Since=DATE)
     one("PUT", "/v1/keyspaces/new", {"partitions": 1}, want=201, If_None_Match="*")
-    one("PUT", "/v1/keyspaces/new", {"partitions": 1}, want=412, If_None_Match="*")
+    one.error("PUT", "/v1/keyspaces/new", {"partitions": 1}, want=412, says="is there", If_None_Match="*")
     one("PUT", "/v1/keyspaces/new", {"partitions": 1}, want=409)
     one("PUT", "/v1/keyspaces/wide", {"replicas": 9}, want=409, If_None_Match="*")
+    kvctl("keyspace", "create", "small", "--max-value", "1KiB")
+    for headers in {}, {"If_None_Match": "*"}:
+        one.error("PUT", url("k", "small"), b"x" * 1025, want=413, says="limit.value", **headers)
+        one.error("PUT", url("k" * 65536), "v", want=413, says="key", **headers)
 
 
 def reads_mind_preconditions():

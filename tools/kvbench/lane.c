@@ -51,7 +51,8 @@ static void on_close(struct env_conn *c, enum kv_err err)
 {
     struct lane *l = container_of(c, struct lane, conn);
     struct bench *b = l->bench;
-    note_loss(l, err == KV_OK ? "connection closed by the server" : kv_err_text(err));
+    const char *why = err == KV_OK ? "connection closed by the server" : kv_err_text(err);
+    note_loss(l, c->why != nullptr ? c->why : why);
     l->writing = false;
     if (b->phase == PHASE_OVER) return;
     l->redial.fire = redial;

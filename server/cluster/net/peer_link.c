@@ -382,11 +382,10 @@ void link_receive(struct peer *peer, struct kv_slice bytes)
     while (err == KV_OK && peer->socket == s && channel_next(peer->channel, &frame)) err = take_frame(peer, frame);
     if (peer->socket == s && (peer->flows.queued_bytes > 0 || channel_pending(peer->channel) > 0)) worker_turn(w);
     if (err != KV_OK && peer->socket == s) {
-        const char *why = channel_refusal(peer->channel), *for_peer = strstr(why, PEER_MEMBER_EXPECTED);
-        int size = (int)(for_peer != NULL ? (size_t)(for_peer - why) : strlen(why));
+        const char *why = channel_refusal(peer->channel);
         if (!peer->refusal_reported)
-            JOURNAL(w->journal, peer, WARN, "link-refused", "node=%u err=%s why=\"%.*s\"", peer->node.id,
-                    kv_err_name(err), size, why);
+            JOURNAL(w->journal, peer, WARN, "link-refused", "node=%u err=%s why=\"%s\"", peer->node.id,
+                    kv_err_name(err), why);
         peer->reported = peer->refusal_reported = true;
         peer->stranger = err == KV_AUTH || err == KV_WRONG_CLUSTER || err == KV_VERSION;
         bool is_news = peer->stranger && !peer->shuns;

@@ -192,21 +192,29 @@ void http_jobs(struct http_exchange *x)
 
 /* ---- keyspaces ---- */
 
-/* The catalog also answers KV_CONDITION when it has too few nodes or too many keyspaces. */
-static bool says_name_is_taken(const struct kv_reply *reply)
+/* x->state is the catalog's refusal to create the keyspace. */
+static void name_looked_up(struct http_exchange *x, const struct kv_reply *reply)
 {
-    static const char text[] = " there; next: ";
-    return reply->value.size > 0 && memmem(reply->value.data, reply->value.size, text, sizeof text - 1) != NULL;
+    enum kv_err err = reply->err == KV_OK ? KV_CONDITION : KV_CONFLICT;
+    (void)http_failed(x, &(struct kv_reply){.err = err, .value = kv_str(x->state)});
 }
 
+/* The catalog answers KV_CONDITION if the name is taken, but also if it has too few nodes or too many keyspaces. Only a
+ * name that is taken fails If-None-Match. */
 static void keyspace_created(struct http_exchange *x, const struct kv_reply *reply)
 {
     struct kv_arena arena;
     struct kv_keyspace k;
     struct kv_buf json = {0};
     struct kv_reply own = *reply;
-    if (own.err == KV_CONDITION && !(http_has(x, HTTP_IF_NONE_MATCH) && says_name_is_taken(reply)))
-        own.err = KV_CONFLICT;
+    if (own.err == KV_CONDITION && own.value.size > 0 && http_has(x, HTTP_IF_NONE_MATCH))
+        x->state = strndup((const char *)own.value.data, own.value.size);
+    if (x->state != nullptr) {
+        struct kv_slice name = http_field(x, HTTP_NAME);
+        http_submit(x, KV_OP_KSSHOW, &name, 1, name_looked_up);
+        return;
+    }
+    if (own.err == KV_CONDITION) own.err = KV_CONFLICT;
     if (http_failed(x, &own)) return;
     kv_arena_init(&arena, RECORD_BYTES_MAX);
     struct kv_json j = kv_json_writer(&json);

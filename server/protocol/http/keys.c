@@ -208,9 +208,21 @@ static void respond_written(struct http_exchange *x, const struct kv_reply *repl
     respond_with_receipt(x, 200, &j, reply);
 }
 
+static bool is_oversized(const struct http_exchange *x)
+{
+    const struct kv_keyspace *k = keyspace_of(x);
+    return http_field(x, HTTP_KEY).size > KV_USER_KEY_BYTES_MAX ||
+           x->body.size > x->connection->gate->services->value_bytes_max ||
+           (k != nullptr && k->value_bytes_max != 0 && x->body.size > k->value_bytes_max);
+}
+
+/* Redis has no error code for a key or a value that is too large. */
 static void written(struct http_exchange *x, const struct kv_reply *reply)
 {
-    if (!http_failed(x, reply)) respond_written(x, reply);
+    struct kv_reply own = *reply;
+    if (own.err == KV_OK && own.value.size > 0 && own.value.data[0] == RESP_ERROR && is_oversized(x))
+        own.err = KV_TOO_BIG;
+    if (!http_failed(x, &own)) respond_written(x, reply);
 }
 
 /* The reply is [[the command's reply, its version]], or [0, its error] if it was rolled back. */
@@ -226,7 +238,7 @@ static void transacted(struct http_exchange *x, const struct kv_reply *reply)
         (void)resp_next(&own.value, SIZE_MAX, &v);
         struct kv_slice rest = own.value;
         if (resp_next(&rest, SIZE_MAX, &v) == KV_OK) (void)kv_version_parse(http_bulk(rest), &own.version);
-        if (v.type == RESP_ERROR) own.err = KV_OK; /* its text decides the status */
+        if (v.type == RESP_ERROR) own.err = KV_OK; /* The command's own error decides the status. */
     }
     written(x, &own);
 }

@@ -172,16 +172,12 @@ unsigned http_status_of(const struct kv_reply *reply)
     return is_listed ? statuses[reply->err] : 503;
 }
 
-/* Redis commands report a refusal in their value only. */
+/* A Redis command reports a refusal only in its value, whose first word is the code. */
 static void take_redis_error(struct kv_reply *error, struct kv_slice text)
 {
     struct kv_slice rest = text, word = http_split(&rest, ' ');
-    static const char too_big[] = "exceeds maximum";
     error->detail = kv_slice_eq(word, kv_str("ERR")) ? rest : text;
-    if (error->err != KV_OK) return;
-    if (kv_slice_eq(word, kv_str("WRONGTYPE"))) error->err = KV_WRONG_TYPE;
-    else if (memmem(text.data, text.size, too_big, sizeof too_big - 1) != NULL) error->err = KV_TOO_BIG;
-    else error->err = KV_BAD_ARGUMENT;
+    if (error->err == KV_OK) error->err = kv_slice_eq(word, kv_str("WRONGTYPE")) ? KV_WRONG_TYPE : KV_BAD_ARGUMENT;
 }
 
 bool http_failed(struct http_exchange *x, const struct kv_reply *reply)

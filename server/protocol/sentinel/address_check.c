@@ -34,8 +34,8 @@ static void on_open(struct env_conn *conn, enum kv_err err)
         return;
     }
     check->dial = nullptr;
-    const char *why = conn->why != nullptr ? conn->why : "";
-    if (strcmp(why, "connection refused") != 0 && strcmp(why, ENV_UNKNOWN_NAME) != 0) return;
+    if (err != KV_CLOSED && err != KV_NOT_FOUND) return; /* Only a refusal or an unknown name proves a mistake. */
+    const char *why = conn->why != nullptr ? conn->why : kv_err_text(err);
     uint64_t retry_ns = env_now_ns(w->env) + KV_SECONDS(RETRY_S);
     *check = (struct address_check){.fault = why, .faulty_port = dial->port, .due_ns = retry_ns};
 }
