@@ -200,7 +200,7 @@ static void relayed(struct request *r, const struct kv_reply *reply)
 }
 
 /* A relay is never sent again, so it keeps no arguments. */
-static void relay_to(struct survey *s, uint32_t node, const struct question *q, uint64_t deadline_ns)
+static void relay_to(struct survey *s, uint32_t node, const struct question *q, uint64_t timeout_ns)
 {
     struct worker *w = s->w;
     bool is_behind = pubsub_relays(w)->bytes > BACKLOG_BYTES_MAX && peer_backlog(w->peers, node) > BACKLOG_BYTES_MAX;
@@ -212,7 +212,7 @@ static void relay_to(struct survey *s, uint32_t node, const struct question *q, 
     r->body = (struct kv_request){.op = KV_OP_KVRELAY, .args = q->args, .arg_count = q->arg_count};
     r->body.keyspace = q->keyspace;
     r->partition = UINT32_MAX;
-    request_adopt_deadline(r, deadline_ns);
+    request_set_timeout(r, timeout_ns);
     r->done = relayed;
     r->owner = s;
     r->owner_id = node;
@@ -221,7 +221,7 @@ static void relay_to(struct survey *s, uint32_t node, const struct question *q, 
     else request_fail(r, KV_BUSY, NULL);
 }
 
-static void relay(struct survey *s, const struct question *q, uint64_t deadline_ns)
+static void relay(struct survey *s, const struct question *q, uint64_t timeout_ns)
 {
     struct worker *w = s->w;
     struct pubsub_relays *relays = pubsub_relays(w);
@@ -235,7 +235,7 @@ static void relay(struct survey *s, const struct question *q, uint64_t deadline_
     const struct nodes_entry *n;
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
         if (n->id == w->node_id || !kv_node_has(n->roles, KV_NODE_GATEWAY)) continue;
-        if (peer_connected(w->peers, n->id)) relay_to(s, n->id, q, deadline_ns);
+        if (peer_connected(w->peers, n->id)) relay_to(s, n->id, q, timeout_ns);
         else peer_report_lost_messages(w->peers, n->id, s->channel_bit);
     }
     relays->is_sending = was_sending;
@@ -258,7 +258,7 @@ int64_t pubsub_publish(struct worker *w, const struct pubsub_message *m)
     struct question q = {.keyspace = m->keyspace, .args = args, .arg_count = HEAD_ARGS + 1};
     struct survey *s = survey_make(w, NULL);
     if (s != NULL) {
-        relay(s, &q, env_now_ns(w->env) + peers_allow_distance(w, KV_MS(RELAY_MS)));
+        relay(s, &q, peers_allow_distance(w, KV_MS(RELAY_MS)));
         survey_step(s);
     }
     return pubsub_deliver(w, m);
@@ -277,8 +277,8 @@ static void survey_ask(struct survey *s)
     struct question q;
     if (!question_of(s->asker, &q)) abort(); /* it was checked */
     uint64_t now_ns = worker_event_now_ns(w), most_ns = peers_allow_distance(w, KV_MS(RELAY_MS));
-    uint64_t wait_ns = s->asker->deadline_ns > now_ns ? (s->asker->deadline_ns - now_ns) / 2 : 0;
-    relay(s, &q, now_ns + (wait_ns < most_ns ? wait_ns : most_ns));
+    uint64_t wait_ns = deadline_left_ns(s->asker->deadline_ns, now_ns) / 2;
+    relay(s, &q, wait_ns < most_ns ? wait_ns : most_ns);
     answer_here(w, &q, &s->answers);
     survey_step(s);
 }

@@ -43,6 +43,8 @@ uint64_t deadline_after(const struct request *r, enum deadline_event event, uint
         if (started_ns != 0 && anew_ns >= forgotten_ns && request_may_have_applied(r)) return r->deadline_ns;
         return at_least(r, anew_ns);
     case DEADLINE_KEY_USED: return at_most(r, now_ns + KV_MS(KV_REPEAT_MS_MAX));
+    case DEADLINE_DELEGATED: return r->deadline_ns + KV_MS(DEADLINE_GRACE_MS);
+    case DEADLINE_SENT_HOME: return r->deadline_ns + KV_MS(DEADLINE_GRACE_MS / 2);
     case DEADLINE_WAIVED: return DEADLINE_NEVER;
     case DEADLINE_CANCELLED: return 0;
     case DEADLINE_GIVEN_UP: return at_most(r, 1); /* That has passed for every tick, also for one that has begun. */
@@ -72,9 +74,9 @@ void request_set_timeout(struct request *r, uint64_t timeout_ns)
     r->deadline_ns = worker_event_now_ns(r->w) + timeout_ns;
 }
 
-void request_adopt_deadline(struct request *r, uint64_t deadline_ns)
+void request_restore_deadline(struct request *r, uint64_t saved_ns)
 {
-    r->deadline_ns = deadline_ns;
+    r->deadline_ns = saved_ns;
 }
 
 /* While data waits for a slow link, the clock stands still for the requests that may be behind it. That does not hold

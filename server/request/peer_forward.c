@@ -139,7 +139,7 @@ enum kv_err peer_forward(struct peers *p, uint32_t node, struct request *r)
     body.hops = r->body.hops + 1;
     if (r->is_write) body.first_sent_s = request_first_sent_s(r);
     body.is_poll = body.is_poll && (!request_may_have_applied(r) || MUTANT(poll_resent_unlogged));
-    uint64_t left_ns = r->deadline_ns > now ? r->deadline_ns - now : 0;
+    uint64_t left_ns = deadline_left_ns(r->deadline_ns, now);
     if (left_ns > 2 * round_trip_ns) left_ns -= round_trip_ns; /* Its last reply then arrives in time. */
     body.deadline_ms = (uint32_t)(left_ns / KV_MS(1) + 1);
     kv_buf_clear(&forwards->frame);

@@ -167,7 +167,7 @@ static void answer(struct scan *s, enum kv_err err)
     struct kv_buf rows = {0};
     size_t live = 0;
     request_resume(r, s);
-    request_adopt_deadline(r, s->deadline_ns);
+    request_restore_deadline(r, s->deadline_ns);
     struct kv_arena memory = {0};
     if (err == KV_OK) err = take_rows(s, &rows, &live, &memory);
     kv_arena_free(&memory);

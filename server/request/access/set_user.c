@@ -248,7 +248,7 @@ void set_user_start(struct request *r, const struct access_caller *caller)
     r->body.arg_count = 0;
     kv_list_append(&a->changes, &c->link);
     a->change_count++;
-    request_adopt_deadline(r, env_now_ns(r->w->env) + KV_MS(TIMEOUT_MS));
+    request_set_timeout(r, KV_MS(TIMEOUT_MS));
     request_suspend(r, c, abandon);
 }
 

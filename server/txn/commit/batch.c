@@ -33,8 +33,9 @@ bool txn_batch_is_open(const struct txn_batch *b)
 
 static void restore_deadline(struct txn_member *m)
 {
-    if (m->request != NULL) request_adopt_deadline(m->request, m->expiry_ns);
-    if (m->request != NULL && m->guest.is_guest) m->request->patient_ns = 0;
+    if (m->request == NULL) return;
+    request_restore_deadline(m->request, m->expiry_ns);
+    if (m->guest.is_guest) m->request->patient_ns = 0;
 }
 
 void txn_batch_end_commit(struct txn_batch *b)
@@ -67,8 +68,10 @@ uint64_t txn_batch_begin_commit(struct txn_batch *b, uint64_t step_ns)
         assert(m->is_settled);
         uint64_t own_ns = m->deadline_ns != 0 ? m->deadline_ns : due_ns;
         if (own_ns > last_ns) last_ns = own_ns;
-        if (m->request != NULL && own_ns + KV_MS(TXN_GRACE_MS) < m->expiry_ns)
-            request_adopt_deadline(m->request, own_ns + KV_MS(TXN_GRACE_MS));
+        if (m->request != NULL && m->deadline_ns == 0 && due_ns + KV_MS(DEADLINE_GRACE_MS) < m->expiry_ns) {
+            request_set_timeout(m->request, step_ns);
+            request_update_deadline(m->request, DEADLINE_DELEGATED);
+        }
         if (m->request != NULL && m->guest.is_guest) m->request->patient_ns = m->patient_ns;
         if (m->patient_ns != 0 && (b->patient_ns == 0 || m->patient_ns < b->patient_ns)) b->patient_ns = m->patient_ns;
     }

@@ -52,10 +52,11 @@ static void begin_step_time(struct coordinator *c)
 {
     struct txn_member *m = &c->large->member;
     uint64_t step_ns = m->w->config->resp_deadline > KV_MS(STEP_MS) ? m->w->config->resp_deadline : KV_MS(STEP_MS);
-    uint64_t due_ns = worker_event_now_ns(m->w) + step_ns;
-    m->deadline_ns = c->driver.deadline_ns = due_ns < c->large->deadline_ns ? due_ns : c->large->deadline_ns;
-    m->expiry_ns = m->deadline_ns + KV_MS(TXN_GRACE_MS);
-    request_adopt_deadline(m->request, m->expiry_ns);
+    uint64_t left_ns = deadline_left_ns(c->large->deadline_ns, worker_event_now_ns(m->w));
+    request_set_timeout(m->request, step_ns < left_ns ? step_ns : left_ns);
+    m->deadline_ns = c->driver.deadline_ns = m->request->deadline_ns;
+    request_update_deadline(m->request, DEADLINE_DELEGATED);
+    m->expiry_ns = m->request->deadline_ns;
 }
 
 /* ---- locking ---- */
@@ -260,7 +261,7 @@ enum commit_event large_step_ended(struct coordinator *c, enum kv_err err)
     begin_step_time(c);
     if (err == KV_OK) return c->machine.state == COMMIT_EXECUTING ? ON_RESUMED : ON_OK;
     if (c->machine.state != COMMIT_LOCKING) return ON_FAILED;
-    bool has_time = worker_event_now_ns(d->w) + KV_MS(TXN_GRACE_MS) < c->large->deadline_ns;
+    bool has_time = worker_event_now_ns(d->w) + KV_MS(DEADLINE_GRACE_MS) < c->large->deadline_ns;
     if (err == KV_CONFLICT && d->header.id.grant.index != 0) return ON_CONFLICT;
     if (err != KV_BUSY || d->reply.phase != KV_PHASE_PROPOSE || !has_time) return ON_FAILED;
     if (d->slots[0].item.grant.index == 0) d->renews = false; /* A reservation must not last for a long wait. */

@@ -46,7 +46,7 @@ bool txn_member_init(struct txn_member *m, struct request *r, enum kv_key_kind k
     if (is_patient && !m->guest.is_guest) request_update_deadline(r, DEADLINE_WAIVED);
     request_update_deadline(r, DEADLINE_KEY_USED);
     if (!is_patient) m->deadline_ns = r->deadline_ns;
-    if (!m->guest.is_guest) request_adopt_deadline(r, r->deadline_ns + KV_MS(TXN_GRACE_MS));
+    if (!m->guest.is_guest) request_update_deadline(r, DEADLINE_DELEGATED);
     m->expiry_ns = r->deadline_ns;
     m->patient_ns = m->guest.is_guest && is_patient && !r->body.roams ? worker_event_now_ns(r->w) : r->patient_ns;
     txn_member_begin_wait(m);

@@ -10,7 +10,6 @@
  * nothing applied and notes why; the scheduler then finds it a better batch. The scheduler owns its memory. */
 enum {
     TXN_CONTENTION_MS = 10000, /* how long one without a deadline of its own may wait for a batch, locks and rows */
-    TXN_GRACE_MS = 200,        /* a request outlives its steps, whose errors say more than its own timeout */
     TXN_SHARING_BYTES_MAX = 64 << 10,
     TXN_SHARING_KEYS_MAX = 256, /* one beyond either shares no two-phase batch */
     TXN_CONFLICTS_MAX = 3       /* from then on it takes locks, and waits for them in key order */

@@ -81,7 +81,7 @@ static enum commit_event send_entry(struct coordinator *c, struct kv_slice reads
     if (r == nullptr) return ON_NONE;
     r->body.hops = 1; /* The request counts as forwarded, so it fails rather than go to another leader. */
     r->partition = c->batch.group;
-    request_adopt_deadline(r, deadline_ns);
+    request_set_timeout(r, deadline_left_ns(deadline_ns, worker_event_now_ns(w)));
     kv_list_each(at, &c->batch.members) r->body.wants_receipt |= txn_member_at(at)->request->body.wants_receipt;
     if (c->writes.size > 0 || c->needs_clock) propose_entry(c, r, reads);
     else group_read_warm(c->leader, r);

@@ -97,7 +97,7 @@ static struct txn_wait lock_wait_of(const struct coordinator *c, const struct tx
 bool regroup_after_lock_wait(struct coordinator *c)
 {
     struct txn_wait common = {0};
-    bool is_common = true, has_patience = c->driver.w->config->resp_deadline >= KV_MS(TXN_GRACE_MS);
+    bool is_common = true, has_patience = c->driver.w->config->resp_deadline >= KV_MS(DEADLINE_GRACE_MS);
     kv_list_each(at, &c->batch.members)
     {
         struct txn_member *m = txn_member_at(at);

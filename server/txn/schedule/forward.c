@@ -155,18 +155,18 @@ static bool make_header(struct transaction *t, struct kv_buf *out)
     return header.has_audience || audience_max == 0;
 }
 
-static uint64_t deadline_of(const struct txn_member *m)
+static uint64_t timeout_of(const struct txn_member *m)
 {
-    uint64_t own_ns = worker_event_now_ns(m->w), last_ns = m->expiry_ns - KV_MS(TXN_GRACE_MS);
-    if (own_ns < m->wait_end_ns) own_ns = m->wait_end_ns;
-    own_ns += txn_attempt_ns(m->w); /* (3) */
-    return m->deadline_ns == 0 && own_ns < last_ns ? own_ns : last_ns;
+    uint64_t now_ns = worker_event_now_ns(m->w);
+    uint64_t own_ns = deadline_left_ns(m->wait_end_ns, now_ns) + txn_attempt_ns(m->w); /* (3) */
+    uint64_t left_ns = deadline_left_ns(m->expiry_ns - KV_MS(DEADLINE_GRACE_MS), now_ns);
+    return m->deadline_ns == 0 && own_ns < left_ns ? own_ns : left_ns;
 }
 
 static void start_sending(struct transaction *t, struct request *sent)
 {
     sent->body.wants_receipt = t->member.request->body.wants_receipt;
-    request_adopt_deadline(sent, deadline_of(&t->member));
+    request_set_timeout(sent, timeout_of(&t->member));
     sent->is_write = sent->internal = true;
     sent->phase = KV_PHASE_ROUTE;
     t->stage = STAGE_AWAY;
@@ -176,9 +176,7 @@ static void start_sending(struct transaction *t, struct request *sent)
     kv_list_append(&sent->w->txn->scheduler->away, &t->in_stage);
     client_command_begin_call(t->member.request, sent);
     if (request_own(sent)) request_reroute(sent);
-    /* It outlives the home's wait, whose error says more than its own timeout. */
-    if (t->stage == STAGE_AWAY && sent->state == REQUEST_FORWARDED)
-        request_adopt_deadline(sent, sent->deadline_ns + KV_MS(TXN_GRACE_MS / 2));
+    if (t->stage == STAGE_AWAY && sent->state == REQUEST_FORWARDED) request_update_deadline(sent, DEADLINE_SENT_HOME);
 }
 
 bool forward_send(struct transaction *t, struct txn_home home)

@@ -100,6 +100,15 @@ START_TEST(a_failover_neither_shortens_a_deadline_nor_revives_a_cancelled_reques
 }
 END_TEST
 
+START_TEST(a_command_outlives_its_txrun_which_outlives_the_steps)
+{
+    struct request r = fresh(0);
+    uint64_t sent_ns = deadline_after(&r, DEADLINE_SENT_HOME, KV_SECONDS(2));
+    ck_assert_uint_gt(sent_ns, r.deadline_ns);
+    ck_assert_uint_gt(deadline_after(&r, DEADLINE_DELEGATED, KV_SECONDS(2)), sent_ns);
+}
+END_TEST
+
 int main(void)
 {
     Suite *s = suite_create("lifecycle");
@@ -113,6 +122,7 @@ int main(void)
     tcase_add_test(t, waiting_extends_only_a_default_deadline);
     tcase_add_test(t, a_write_does_not_outlive_its_dedup_record);
     tcase_add_test(t, a_failover_neither_shortens_a_deadline_nor_revives_a_cancelled_request);
+    tcase_add_test(t, a_command_outlives_its_txrun_which_outlives_the_steps);
     suite_add_tcase(s, t);
     return unit_finish(s);
 }
