@@ -24,7 +24,8 @@ TEXT
 "$B/kvd" --config "$T/s/kvd.yaml" --bootstrap 2>"$T/s.log" &
 pid=$!
 started=$pid
-until_ok 10 grep -q "link-refused node=2 err=WRONG_CLUSTER why=\"cluster 'local' ([0-9a-f]*..) is not 'staging' (01234567..)\"" "$T/s.log" ||
+until_ok 10 grep -q "link-refused node=2 err=WRONG_CLUSTER why=\"cluster 'local' ([0-9a-f]*..) is not 'staging' (01234567..); a member is expected here\"" \
+    "$T/s.log" ||
     die "the stranger does not say why: $(cat "$T/s.log")"
 until_ok 10 grep -q "native-refused peer=127.0.0.4:.*cluster 'local' .* is not 'staging'" "$T/c/node-2/log" ||
     die "our node does not say whom it refused"
