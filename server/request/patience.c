@@ -6,12 +6,12 @@
 #include "server/request/state.h"
 
 enum {
-    RECOVERY_MS = 4000, /* the longest time to live of a lock, and its recovery */
+    RECOVERY_MS = 4000, /* This covers the longest time to live of a lock, and its recovery. */
     DEADLINES_MAX = 5,
     ELECTIONS_MAX = 30
 };
 
-/* Input may be handled before the first tick after a pause, so every question looks. */
+/* Input may be handled before the first tick after a pause, so every function of this file checks for one. */
 static void look_for_pause(struct worker *w, uint64_t now_ns)
 {
     struct node_patience *s = &w->routing->patience;

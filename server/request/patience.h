@@ -2,8 +2,8 @@
 #define SERVER_REQUEST_PATIENCE_H
 #include "server/core/node.h"
 
-/* When a deadline does not count. A Redis client can neither choose a deadline nor repeat a write safely, so its
- * request is *patient*, and so are the subrequests, transaction and commit that serve it. They go on waiting
+/* A Redis client can neither choose a deadline nor repeat a write safely. So its request is *patient*, and so are the
+ * subrequests, the transaction and the commit that serve it. They go on waiting beyond their deadlines
  *
  *   (1) after a pause of this process, as if they had begun when it resumed;
  *   (2) while this node is out of touch, until it is back or cut off (reach.h);
@@ -21,7 +21,8 @@ struct node_patience { /* routing.patience */
 };
 
 void patience_tick(struct worker *w, uint64_t now_ns);
-/* For what has been patient since that time; 0: it is not. `p` is the partition that it waits for; NULL: not known. */
+/* Returns whether work that has been patient since `since_ns` may go on waiting. A time of 0 means that it is not
+ * patient. `p` is the partition that it waits for, or NULL if that is not known. */
 bool patience_lasts(struct worker *w, const struct partition *p, uint64_t since_ns);
-bool patience_was_paused(struct worker *w, uint64_t since_ns); /* (1) alone */
+bool patience_was_paused(struct worker *w, uint64_t since_ns); /* Tests only (1). */
 #endif

@@ -25,8 +25,8 @@ static enum kv_err make_plan(const struct request *r, const struct kv_key_rule *
     return (r->body.sequence != 0 ? txn_plan_make : txn_plan_make_unsequenced)(plan, rule, &request);
 }
 
-/* Replaces the request's arguments and its plan if a COPY has a DB option. Errors as txn_plan_make(), and KV_CLOSED:
- * the request has been answered. */
+/* Replaces the request's arguments and its plan if a COPY has a DB option. Returns an error of txn_plan_make(), or
+ * KV_CLOSED if it has failed the request. */
 static enum kv_err resolve_databases(struct request *r, const struct kv_key_rule *rule, struct txn_plan *plan)
 {
     struct kv_buf body = {0};
@@ -54,7 +54,7 @@ static enum kv_err resolve_databases(struct request *r, const struct kv_key_rule
 
 enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, struct partition **out)
 {
-    assert(!keyspaces_is_ap(r->w, r->body.keyspace)); /* those take the quorum path */
+    assert(!keyspaces_is_ap(r->w, r->body.keyspace)); /* The planner gives those PLAN_QUORUM. */
     if (r->body.op != KV_OP_TXN) {
         if (!request_own(r)) return ROUTE_TAKEN;
     } else if (r->body.args[1].size > server_limits.txn_request_bytes) {
@@ -72,12 +72,12 @@ enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, s
     } else if (err != KV_OK) {
         txn_refuse(r, err, plan.error);
     } else if (request_needs_feature(r, plan.feature)) {
-        route = ROUTE_TAKEN; /* an older replica could not decode it */
+        route = ROUTE_TAKEN; /* An older replica could not decode the transaction. */
     } else if (plan.key_count == 0 && r->body.sequence != 0 && !plan.is_read_only) {
         txn_refuse(r, KV_BAD_ARGUMENT, "a script that may be retried must declare a key, which holds its dedup record");
     } else if (is_one_entry(r, &plan, out)) {
         route = ROUTE_TO;
-    } else if (r->body.hops > 0) { /* the sender coordinates, once it has heard of the split */
+    } else if (r->body.hops > 0) { /* The sender coordinates it, once it has heard of the split. */
         request_fail(r, KV_WRONG_SHARD, NULL);
     } else {
         home_take(r, rule, &plan);

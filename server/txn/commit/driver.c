@@ -10,17 +10,17 @@
  * in the middle of applying an entry. */
 enum {
     RETRY_MS = 10,
-    STEP_MS_MAX = 3000, /* so that the locks which a dead coordinator asked for are not granted much later */
+    STEP_MS_MAX = 3000, /* A dead coordinator's request for a lock can be granted at most so much later. */
     CLEANUP_MS = 3000,
     RENEW_MS = 250,
     LINGER_MS = 20
 };
 
-/* What each phase sends (txn_step.h). */
+/* This table says which step each phase sends (txn_step.h). */
 static const struct {
     const char *name;
     enum kv_op op;
-    bool sends_data; /* item.data */
+    bool sends_data; /* The step carries each slot's item.data. */
     uint32_t flags;  /* These are added to those of the driver's header. */
 } steps[TXN_PHASES] = {
     [TXN_READ] = {"read", KV_OP_TXREAD, false, 0},
@@ -240,13 +240,14 @@ bool txn_error_is_transient(enum kv_err err)
            err == KV_UNAVAILABLE || err == KV_TIMEOUT || err == KV_THROTTLED || err == KV_LOADING;
 }
 
-/* Only the commit is prolonged here. Before it a batch can give up, and its members wait in the scheduler. */
+/* Returns whether a step may still be sent at that time. Only the commit gets more time during a failover. In an
+ * earlier phase the batch gives up, and its members wait in the scheduler. */
 static bool has_time_at(struct txn_driver *d, uint64_t at_ns)
 {
     if (at_ns < d->deadline_ns) return true;
     if (d->phase != TXN_COMMIT || !patience_lasts(d->w, request_partition(d->w, d->slots[0].item.key), d->patient_ns))
         return false;
-    d->deadline_ns = at_ns + d->w->config->resp_deadline / 4; /* before its members' requests end */
+    d->deadline_ns = at_ns + d->w->config->resp_deadline / 4; /* The members' requests get twice as much. */
     return true;
 }
 
@@ -342,7 +343,8 @@ uint32_t txn_partition_id(const struct worker *w, struct kv_slice encoded_key)
     return p == NULL ? UINT32_MAX : p->id;
 }
 
-/* The request borrows `args` and the worker's message buffer until it is started. NULL: over a limit. */
+/* Makes the request for one step, which borrows `args` and the worker's message buffer until it is started. Returns
+ * NULL if the node is over limit.queue or out of memory. */
 static struct request *step_make(struct txn_driver *d, enum txn_phase phase, const struct txn_step *header,
                                  uint32_t first, uint32_t end, struct kv_slice args[2], struct subrequest step)
 {
@@ -365,11 +367,12 @@ static struct request *step_make(struct txn_driver *d, enum txn_phase phase, con
                            : subrequest_make_step(d->w, (struct subrequest_origin){d->keyspace, d->roams, 0}, step);
 }
 
-/* The end of the due keys from d->first on that share a partition, as far as this worker knows. A step that returns
- * heads takes only as many as always fit its answer, and one that prepares takes a chunk of effects. */
+/* Returns the end of the slots that the next step takes. They begin at d->first, are due, and lie in one partition by
+ * this node's map. A step that returns rows takes only as many keys as always fit its answer, and a TXPREPARE takes one
+ * chunk of effects. */
 static uint32_t run_end(const struct txn_driver *d)
 {
-    if (d->phase == TXN_COMMIT) return d->slot_count; /* the commit record holds all effects */
+    if (d->phase == TXN_COMMIT) return d->slot_count; /* The commit record holds all effects. */
     if (d->phase == TXN_VOTE) return prepare_end(d, d->first);
     const struct partition *p = request_partition(d->w, d->slots[d->first].item.key);
     uint32_t end = d->first + 1, end_max = d->end, heads_max = server_limits.txn_step_keys;
@@ -380,7 +383,8 @@ static uint32_t run_end(const struct txn_driver *d)
         const struct txn_slot *next = &d->slots[end];
         value_count += (d->phase == TXN_READ || d->phase == TXN_LOCK) && next->item.needs_value;
         if (value_count > TXN_STEP_VALUES_MAX) break;
-        bool has_no_effects = d->phase == TXN_PREPARE && next->item.data.size == 0; /* and must not end the step */
+        bool has_no_effects =
+            d->phase == TXN_PREPARE && next->item.data.size == 0; /* Such a key must not end the step. */
         bytes += next->item.key.size + next->item.data.size;
         if (!(next->is_due || has_no_effects) || request_partition(d->w, next->item.key) != p) break;
         if (d->phase == TXN_PREPARE && bytes > server_limits.bulk_chunk_bytes) break;
@@ -388,7 +392,8 @@ static uint32_t run_end(const struct txn_driver *d)
     return end;
 }
 
-/* Its leader would have to be asked, or to ask a majority, and the replica here is likely to have the same rows. */
+/* Returns whether to read a key from the local replica without confirmation. That pays if a confirmed read would need a
+ * round trip, and if the replica is likely to be current. */
 static bool is_worth_guessing(struct worker *w, struct kv_slice key)
 {
     const struct partition *p = request_partition(w, key);
@@ -461,13 +466,13 @@ void txn_drivers_run(struct worker *w)
     }
 }
 
-/* A lost renewal costs at most a restart of the transaction, which its commit finds out. */
+/* The reply to a renewal is ignored. If recovery has aborted the transaction meanwhile, its commit is refused. */
 static void renewed(struct request *, const struct kv_reply *)
 {
 }
 
-/* In a partition whose lock is lost, the listing may wait for a transaction that in turn waits for one of its other
- * partitions. So it releases them all. The driver may have ended meanwhile, and is therefore looked up. */
+/* A listing that has lost one partition lock releases all of them. Otherwise it could wait in that partition for a
+ * transaction that in turn waits for another of its partitions. The driver may have ended, so it is looked up by id. */
 static void partition_renewed(struct request *r, const struct kv_reply *reply)
 {
     if (reply->err != KV_CONFLICT) return;

@@ -9,21 +9,21 @@
  * groups them by partition, regroups them after splits and merges, and retries until a deadline. Coordinators,
  * listings and recovery embed a driver, and decide which phase comes next. */
 enum txn_phase {
-    TXN_READ,     /* all keys, without locks */
-    TXN_VALIDATE, /* the same again */
-    TXN_VOTE,     /* Each vote is sent together with its keys, and all votes at once. */
-    TXN_LOCK,     /* all keys, one partition after the other; with TXN_STEP_TRY or _NO_WAIT, the primary's first */
-    TXN_COMMIT,   /* the primary */
-    TXN_RESOLVE,  /* This phase resolves the remaining keys. Its step for the primary, if any, is a commit. */
-    TXN_FORGET,   /* This phase deletes the commit record, or votes. */
-    TXN_ABORT,
-    TXN_FENCE,    /* Recovery makes the votes final. */
-    TXN_WITHDRAW, /* The home withdraws its votes, as far as they are not final. */
-    TXN_STATUS,   /* the primary */
-    TXN_FETCH,    /* the keys whose items have data */
-    TXN_STAGE,
-    TXN_PREPARE,        /* the keys whose items have data, one step after the other */
-    TXN_PARTITION_LOCK, /* These three have a key of each partition (listing.h). One after the other. */
+    TXN_READ,           /* This phase reads all keys without locks. */
+    TXN_VALIDATE,       /* This phase checks that those keys are unchanged and unlocked. */
+    TXN_VOTE,           /* Each vote is sent together with its keys, and all votes at once. */
+    TXN_LOCK,           /* This phase locks the primary first. Steps that may wait go one after the other. */
+    TXN_COMMIT,         /* This phase turns the primary into the commit record. */
+    TXN_RESOLVE,        /* This phase resolves the remaining keys. Its step for the primary, if any, is a commit. */
+    TXN_FORGET,         /* This phase deletes the commit record, or votes. */
+    TXN_ABORT,          /* This phase unlocks the keys without effect. */
+    TXN_FENCE,          /* Recovery makes the votes final. */
+    TXN_WITHDRAW,       /* The home withdraws its votes, as far as they are not final. */
+    TXN_STATUS,         /* This phase asks whether the primary still exists. */
+    TXN_FETCH,          /* This phase gets the elements that the slots' data ask for. */
+    TXN_STAGE,          /* This phase stores a chunk of a large command. */
+    TXN_PREPARE,        /* This phase stores effects in their keys' locks, one step after the other. */
+    TXN_PARTITION_LOCK, /* These three phases have one slot for each partition (listing.h). */
     TXN_PARTITION_CHECK,
     TXN_PARTITION_UNLOCK,
     TXN_ENTRY, /* This phase has the one entry of a one-phase batch, or its read. */
@@ -44,31 +44,32 @@ constexpr uint32_t TXN_STEP_VALUES_MAX = KV_TXN_BYTES_MAX / (17 << 10);
 
 struct txn_driver;
 struct txn_driver_ops {
-    /* The step for the keys from `first` on has succeeded. An error ends the phase. May run while an entry is being
-     * applied, so it must start no request. May be NULL. */
+    /* Takes the answer to the step for the slots from `first` on. An error that it returns ends the phase. It may run
+     * while an entry is being applied, so it must start no request. It may be NULL. */
     enum kv_err (*answered)(struct txn_driver *d, uint32_t first, struct txn_answer answer, uint32_t partition);
-    /* No step of the phase is under way any more. Calls txn_driver_begin(), _defer() or _end(), or else is called again
-     * after txn_driver_wake(). */
+    /* Runs when no step of the phase is under way any more. It calls txn_driver_begin(), txn_driver_defer() or
+     * txn_driver_end(). If it calls none of them, it runs again after txn_driver_wake(). */
     void (*phase_ended)(struct txn_driver *d, enum kv_err err);
     void (*destroy)(struct txn_driver *d);
-    void (*woken)(struct txn_driver *d); /* before the driver goes on, also while steps are under way. May be NULL */
+    /* Runs each time before the driver goes on, also while steps are under way. It may be NULL. */
+    void (*woken)(struct txn_driver *d);
 };
 
 struct txn_slot {
-    struct txn_item item; /* what is sent for this key; its bytes are the embedder's */
+    struct txn_item item; /* Steps send this for the key. The embedder owns its bytes. */
     bool is_vote;         /* The key is a vote key. The slots up to the next vote are the keys of its prepare. */
     bool may_be_cast;     /* The driver has sent this vote's prepare, and it may have been applied. */
     enum txn_vote vote;   /* The partition has answered this. With a yes, the driver also sets the keys' grants. */
-    bool is_due;          /* private */
+    bool is_due;          /* The driver has yet to send the slot in this phase. */
 };
 
 struct txn_driver {
-    /* Set by the embedder. */
+    /* The embedder sets these fields. */
     const struct txn_driver_ops *ops;
     struct worker *w;
     uint32_t keyspace;
     struct txn_step header;
-    struct txn_slot *slots; /* in the order of locking; the first is the primary */
+    struct txn_slot *slots; /* They are in the order of locking, and the first is the primary. */
     uint32_t slot_count;
     uint64_t deadline_ns; /* of the phase; may be moved at any time */
     uint64_t patient_ns;  /* of TXN_COMMIT, as in a request */
@@ -76,22 +77,22 @@ struct txn_driver {
     bool waits_first;     /* TXN_STEP_TRY does not apply to the step that locks the primary */
     bool may_guess;       /* TXN_READ may use a replica here unconfirmed, since TXN_VALIDATE will check its rows */
     bool must_guess;      /* TXN_READ uses any replica unconfirmed, since TXN_VOTE will check its rows. */
-    bool renews;          /* keep the primary lock from expiring */
-    bool renews_partitions; /* likewise the locks on the partitions of all slots */
+    bool renews;          /* The driver keeps the primary lock from expiring. */
+    bool renews_partitions;  /* It does the same for the partition locks of all slots. */
     bool has_lost_partition; /* Each renewal of those locks then releases them instead. */
 
-    bool has_guessed;        /* in any phase so far */
+    bool has_guessed;        /* Some phase has read an unconfirmed replica. */
     uint64_t heard_clock_ms; /* This is the latest clock that a partition has answered with, in any phase. */
 
-    /* Of the current phase. */
+    /* These fields describe the current phase. */
     enum txn_phase phase;
-    uint32_t sent_end;       /* no key from here on has been sent */
-    bool is_instant;         /* all steps were confirmed and answered at once, so nothing was applied in between */
-    bool is_in_doubt;        /* a failed step may have been applied */
+    uint32_t sent_end;       /* No slot from this one on has been sent. */
+    bool is_instant;         /* All steps were confirmed and answered at once, with no entry applied in between. */
+    bool is_in_doubt;        /* A step that has failed may have been applied. */
     struct kv_reply reply;   /* This is the last failure, or any reply to TXN_ENTRY. It has no value. */
-    struct txn_awaited awaited; /* by that step */
+    struct txn_awaited awaited; /* The failed step was waiting for this lock. */
 
-    /* Private. */
+    /* Only driver.c uses these fields. */
     char detail[160];
     enum kv_err err;
     uint32_t first, end, open;
@@ -99,7 +100,7 @@ struct txn_driver {
     uint64_t commit_wall_ms; /* TXN_COMMIT began at this time of the wall clock. */
     bool is_ready;
     struct kv_list lingering;
-    const struct partition *lingers_for; /* only compared */
+    const struct partition *lingers_for; /* This pointer is only compared, since the partition may be gone. */
     struct txn_driver *next, **link, *next_ready;
 };
 
@@ -109,14 +110,14 @@ void txn_driver_begin(struct txn_driver *d, enum txn_phase phase, uint32_t first
  * the phase has failed already. */
 struct request *txn_driver_begin_entry(struct txn_driver *d);
 void txn_driver_skip(struct txn_driver *d, uint32_t slot); /* Leaves a slot out of a phase that has just begun. */
-/* phase_ended() is called again, with the same result, once that time has come. */
+/* Makes the driver call phase_ended() again at that time, with the same result. */
 void txn_driver_defer(struct txn_driver *d, uint64_t until_ns);
-/* Right after a phase of one step has begun: holds it back for a moment, so that it can share a sync and a message with
- * the next write that a driver sends to its partition. */
+/* Delays a phase of one step that has just begun. The step can then share a sync and a message with the next write that
+ * any driver sends to its partition. */
 void txn_driver_linger(struct txn_driver *d);
-void txn_driver_end(struct txn_driver *d); /* destroys it */
-void txn_driver_wake(struct txn_driver *d); /* woken() runs in this turn; the driver must not end before */
-/* The same for a phase that no client waits for. If it fails, recovery starts it again. */
+void txn_driver_end(struct txn_driver *d);  /* Unregisters the driver, and calls destroy(). */
+void txn_driver_wake(struct txn_driver *d); /* Schedules woken(). The driver must not end before that has run. */
+/* Begins a phase that no client waits for. If the phase fails, recovery does its work later. */
 void txn_driver_begin_cleanup(struct txn_driver *d, enum txn_phase phase, uint32_t first, uint32_t end);
 /* Replaces the slots by those of a list of items, which they borrow. Returns false for an empty list, or if memory is
  * short. */
@@ -124,11 +125,11 @@ bool txn_driver_take_items(struct txn_driver *d, struct kv_slice items);
 void txn_driver_sort(struct txn_driver *d, uint32_t first); /* Puts the slots from `first` on in key order. */
 /* Returns the outcome that the answers in the slots show. No step may be under way. */
 enum txn_outcome txn_driver_outcome(const struct txn_driver *d);
-bool txn_error_is_transient(enum kv_err err); /* a step is sent again after it, while there is time */
-uint32_t txn_partition_id(const struct worker *w, struct kv_slice encoded_key); /* UINT32_MAX: not known */
+bool txn_error_is_transient(enum kv_err err); /* Tests whether a step is sent again after this error. */
+uint32_t txn_partition_id(const struct worker *w, struct kv_slice encoded_key); /* Returns UINT32_MAX if unknown. */
 
 /* Sends the next steps of the drivers whose replies have come. Never call it while an entry is being applied. */
 void txn_drivers_run(struct worker *w);
-void txn_drivers_tick(struct worker *w, uint64_t now_ns); /* retries and renewals */
+void txn_drivers_tick(struct worker *w, uint64_t now_ns); /* Sends the retries and renewals that are due. */
 void txn_drivers_free(struct worker *w);
 #endif

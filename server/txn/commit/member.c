@@ -8,9 +8,9 @@
 #include "server/replica/group/group.h"
 #include "server/txn/script/lend.h"
 
-enum { LAST_WAIT_MS = 100 }; /* a shorter wait could only replace an error by a vaguer one */
+enum { LAST_WAIT_MS = 100 }; /* A shorter wait could only replace an error by a vaguer one. */
 
-/* One that is too large to share a batch still takes turns with others, by its first keys. */
+/* A member that is too large to share a batch still gets hashes of its first keys, to take turns with other batches. */
 static bool hash_keys(struct txn_member *m)
 {
     uint32_t count = m->plan.key_count < TXN_SHARING_KEYS_MAX ? m->plan.key_count : TXN_SHARING_KEYS_MAX;
@@ -203,7 +203,7 @@ enum kv_err txn_member_run(struct txn_member *m, const struct txn_plan *plan, st
     txn_pacing_spent(&w->txn->pacing, lane, m->habit, began_ns, now_ns);
     if (now_ns - began_ns > KV_MS(1)) worker_clock_forget(w);
 
-    if (txn_listings_wanted_keys(&m->listings) != NULL) m->share_max = 1; /* a batch lists keys for one member */
+    if (txn_listings_wanted_keys(&m->listings) != NULL) m->share_max = 1; /* A listing runs in a batch alone. */
     m->is_unrecorded = needs_no_record(m);
     if (m->is_unrecorded) overlay_clear(&m->result.effects);
     m->has_effects = m->result.effects.first != NULL;
@@ -226,7 +226,7 @@ struct request *txn_member_detach(struct txn_member *m)
     return r;
 }
 
-/* The reply to TXRUN carries the transaction's own error inside, where no router takes it for its own. */
+/* The reply to a TXRUN carries the transaction's error inside its value, so that routing does not act on that error. */
 static void answer_origin(struct txn_member *m, struct kv_reply reply, struct txn_run_answer answer)
 {
     struct kv_buf bytes = {0};
@@ -257,7 +257,7 @@ void txn_member_succeed(struct txn_member *m, struct kv_reply reply)
     if (!m->guest.is_guest) {
         struct client_command *command = m->request->command;
         if (command != NULL) {
-            if (!m->result.has_flushed) command->flush = KV_OP_NONE; /* only an execution that lacked rows reached it */
+            if (!m->result.has_flushed) command->flush = KV_OP_NONE; /* Only an earlier execution got there. */
             command->read_undeclared = m->plan.finds_keys && !m->result.kept_to_declared;
         }
         request_conclude(txn_member_detach(m), &reply);

@@ -3,13 +3,14 @@
 #include "server/txn/commit/coordinator.h"
 #include "server/txn/locks/turns.h"
 
-/* A batch that fails before its commit has had no effect. Its members go back to the scheduler with what it has shown:
+/* A batch that fails before its commit has had no effect. Its members return to the scheduler, and this file notes in
+ * each of them how it should run next:
  *
- *   a key is locked or has changed   they add the keys that they found to their plans, and wait for them in order
- *   a lock or a partition is slow    those that need it wait for it together, and the others go on without them
- *   any other error                  they go on in batches of half the size, until the one at fault is alone
+ * (1) If a key was locked or has changed, the members add the keys that they found to their plans, and lock first.
+ * (2) If a lock or a partition was slow, the members that need it wait for it together, and the others go on.
+ * (3) After any other error, the members run in batches of half the size, until the member at fault is alone.
  *
- * So a member fails only for its own keys, or alone. */
+ * So a member gets an error only because of its own keys, or when it has run alone. */
 constexpr uint64_t STALL_MS = 3000; /* For this long, new members wait apart for a partition that did not answer. */
 constexpr uint64_t RETRY_MS = 5;
 constexpr uint32_t CONFLICTS_TO_HOLD_ALL = 2; /* After that, the leader holds back every write for the next batch. */
@@ -33,7 +34,7 @@ void regroup_fail(struct coordinator *c, struct txn_member *m, enum kv_err err)
     }
 }
 
-/* The first key of its plan that was asked for and not granted; NULL: none. */
+/* Returns the member's first key that a step has asked for and not been granted, or NULL if there is none. */
 static const struct txn_key *missing_key(const struct coordinator *c, const struct txn_member *m)
 {
     const struct txn_driver *d = &c->driver;
@@ -84,7 +85,8 @@ enum kv_err regroup_passed_over(struct coordinator *c)
     return KV_OK;
 }
 
-/* If the leader has not named the key, all that need its partition count as waiting. */
+/* Returns the lock that the member waits for. If the leader has not named the locked key, every member that needs the
+ * same partition counts as waiting. */
 static struct txn_wait lock_wait_of(const struct coordinator *c, const struct txn_member *m)
 {
     uint64_t hash = c->driver.awaited.hash;
@@ -116,11 +118,11 @@ bool regroup_after_lock_wait(struct coordinator *c)
             regroup_fail(c, m, KV_BUSY);
         } else {
             m->conflict_count += TXN_CONFLICTS_MAX;
-            m->is_reader = false; /* only a lock gets it a place in the queue */
+            m->is_reader = false; /* Only a request for a lock keeps its place in the lock queue. */
         }
     }
     c->batch.wait = common;
-    txn_note_news(c->driver.w); /* it now holds back only those that need that key */
+    txn_note_news(c->driver.w); /* The batch now holds back only the transactions that need that key. */
     return is_common && txn_batch_is_open(&c->batch);
 }
 
@@ -178,7 +180,8 @@ static bool is_to_blame(const struct txn_member *m, enum kv_err err)
     return disk_error_is_shortage(err) ? txn_member_added_data(m) : m->has_effects;
 }
 
-/* If the entry was refused, the members that did not cause that run again. If none did, all share the failure. */
+/* After the leader has refused the entry, the members that caused the refusal fail, and the others run again. If no
+ * member caused it, all of them fail. */
 static void regroup_after_one_phase(struct coordinator *c, enum kv_err err, bool was_sent)
 {
     struct lock_turns *turns = prepare_turns(c);

@@ -8,7 +8,8 @@
 
 enum { TXN_CONTENDED_KEYS = 64 };
 
-struct txn_state { /* worker.txn */
+/* This is the state of txn/, at worker.txn. */
+struct txn_state {
     struct scripts *scripts;
     struct txn_pacing pacing;
     uint64_t endings[TXN_ENDING_COUNT]; /* This node's batches have ended so often in each way. */
@@ -17,7 +18,7 @@ struct txn_state { /* worker.txn */
     /* driver.c */
     struct txn_driver *all;
     struct txn_driver *ready, **ready_end;
-    struct kv_list lingering; /* txn_driver_linger() */
+    struct kv_list lingering; /* These drivers delay their step: see txn_driver_linger(). */
     struct kv_buf message;
 
     struct txn_recent recent;
@@ -27,15 +28,15 @@ struct txn_state { /* worker.txn */
     struct kv_map recovering;
     uint64_t recover_ns;
 
-    /* What batches leave for the scheduler, which they never call. */
-    bool has_news;            /* a member has left its batch, or one that waits may be able to go on */
-    uint32_t mixing_count[2]; /* members of the batches under way that could have been mixed; [1]: readers */
-    struct kv_map stalled;    /* ids of partitions that did not answer a step */
+    /* Batches never call the scheduler. They leave these notes for it instead. */
+    bool has_news;            /* A member has left its batch, or a waiting transaction may be able to go on. */
+    uint32_t mixing_count[2]; /* So many writers and readers are in running batches that could be mixed. */
+    struct kv_map stalled;    /* The partitions with these ids have not answered a step. */
     uint64_t stalled_until_ns;
     struct {
         uint64_t hash, until_ns;
-    } contended[TXN_CONTENDED_KEYS]; /* keys for which a batch has competed with another node's */
-    uint64_t contended_until_ns;     /* the latest of them */
+    } contended[TXN_CONTENDED_KEYS]; /* A batch has competed for these keys with a batch of another node. */
+    uint64_t contended_until_ns;     /* This is the latest until_ns in that table. */
 
     struct txn_scheduler *scheduler;
     struct missing_keys *missing_keys;
@@ -43,7 +44,7 @@ struct txn_state { /* worker.txn */
 
 #define TXN_BUSY(why) ((struct kv_reply){.err = KV_BUSY, .retry_after_ms = 20, .detail = kv_str(why)})
 
-/* NULL: the keyspace is not known here. */
+/* Returns the keyspace's key encoding, or NULL if this node does not know the keyspace. */
 static inline const struct kv_key_rule *txn_rule(const struct worker *w, uint32_t keyspace)
 {
     if (keyspace == KV_KEYSPACE_DEFAULT) return &kv_key_rule_default;
@@ -51,7 +52,7 @@ static inline const struct kv_key_rule *txn_rule(const struct worker *w, uint32_
     return k == NULL ? NULL : &k->rule;
 }
 
-/* How long a keyspace keeps the idempotency keys that callers choose, as far as this node knows. 0: the default. */
+/* Returns how long a keyspace keeps the idempotency keys that callers choose, or 0 for the default. */
 static inline uint64_t txn_retention_ms(const struct worker *w, uint32_t keyspace)
 {
     const struct kv_keyspace *k = keyspaces_find(w, keyspace);

@@ -20,24 +20,24 @@
  * (6) Only the first keys of a transaction have hashes. If it has more and is contended, the cause may be any of them,
  *     so all such transactions take turns as if they had a key in common. */
 enum {
-    LOCKED_MS = 200,   /* a one-phase member waits so long for a lock; two phases get it a place in the lock queue */
-    BRIEF_MS = 60,     /* a wait that even the shortest deadline does not cut */
+    LOCKED_MS = 200,   /* After so long behind a lock, a one-phase member takes two phases, to queue for the lock. */
+    BRIEF_MS = 60,     /* A transaction may wait so long even if its deadline has passed. */
     STUCK_MS = 1000,   /* (4) */
-    GATHER_MS = 20,    /* how long a mixed batch may wait to grow, */
-    LOAD_WRITERS = 12, /* and only if so many transactions have lately been open at once */
+    GATHER_MS = 20,    /* A mixed batch may wait so long for further members. */
+    LOAD_WRITERS = 12, /* It waits only if so many writers, or readers, have lately been open at once. */
     LOAD_READERS = 4,
     BATCH_KEYS_MAX = 2048,
     BATCH_BYTES_MAX = 768 << 10, /* The prepares are larger than the requests, and must fit 1 MiB. */
-    READ_STREAK = 3,             /* a script that wrote nothing so many times in a row first runs without locks */
-    MIXING_MAX = 8               /* mixed batches that one pass fills at a time, of different keyspaces */
+    READ_STREAK = 3,             /* A script that has written nothing so often in a row first runs as a reader. */
+    MIXING_MAX = 8               /* One pass fills at most so many mixed batches at a time. */
 };
 
-/* A partition led here, while transactions want a one-phase batch of it. */
+/* A station stands for a partition that this node leads, while transactions wait for a one-phase batch in it. */
 struct station {
     struct kv_list link;
     uint32_t id;
-    /* Of the current pass. */
-    struct group *g; /* NULL: no transaction has asked for it */
+    /* These fields are valid during one pass. */
+    struct group *g; /* It is NULL if no transaction has asked for the station. */
     bool is_open, is_awaited, has_waiter;
     struct txn_batch *batch;
 };
@@ -46,13 +46,13 @@ struct pass {
     struct txn_scheduler *s;
     uint64_t now_ns;
     bool is_resting[TXN_LANES];
-    struct kv_list stations; /* that were asked for, by the age of their first transaction */
-    struct kv_list batches;  /* of two phases, to be started */
+    struct kv_list stations; /* These stations were asked for, and the one with the oldest transaction is first. */
+    struct kv_list batches;  /* These two-phase batches start at the end of the pass. */
 
     bool has_surveyed;
-    struct kv_map held;   /* (2): hash of a key -> two-phase batch */
+    struct kv_map held;   /* (2). It maps the hash of a key to the two-phase batch that has the key. */
     struct kv_map claims; /* (3) */
-    bool may_mix[2];      /* such a batch may start; [1]: of readers */
+    bool may_mix[2];      /* A mixed batch of writers, or of readers, may start. */
     struct txn_batch *mixing[MIXING_MAX];
     uint32_t mixing_count;
 };
@@ -80,7 +80,7 @@ void batcher_add(struct transaction *t, struct group *g)
     errands_warm(t);
 }
 
-/* It is answered, or has to find another home. */
+/* Takes a transaction out of the queue, because it is answered or needs another home. */
 static void leave(struct transaction *t)
 {
     struct txn_member *m = &t->member;
@@ -95,7 +95,7 @@ static void leave(struct transaction *t)
 
 /* ---- one phase ---- */
 
-/* NULL: this worker cannot run the transaction in one phase. */
+/* Returns the station of the transaction's partition, or NULL if this node cannot run it in one phase. */
 static struct station *station_of(struct pass *p, const struct transaction *t)
 {
     struct txn_scheduler *s = p->s;
@@ -115,7 +115,7 @@ static struct station *station_of(struct pass *p, const struct transaction *t)
     return x;
 }
 
-/* Whether it waits for the lock that it has met. */
+/* Returns whether the lock that the transaction has met is still held. */
 static bool is_behind_lock(const struct pass *p, struct transaction *t, struct group *g)
 {
     if (t->member.locked_hash == 0) return false;
@@ -125,7 +125,8 @@ static bool is_behind_lock(const struct pass *p, struct transaction *t, struct g
     return false;
 }
 
-/* False: it needs two phases after all, whose steps have places in lock queues, and deadlines. */
+/* Adds the transaction to the station's batch, or lets it wait. Returns false if it has waited too long. It then takes
+ * two phases, whose steps have deadlines and places in the lock queues. */
 static bool place_in_one_phase(struct pass *p, struct transaction *t, struct station *x)
 {
     struct txn_member *m = &t->member;
@@ -156,7 +157,7 @@ static void run_station(struct pass *p, struct station *x)
     g->locks->turns->is_wanted = x->is_awaited;
     if (x->batch != NULL) txn_batch_start(x->batch, g);
     if (group_is_running(g) && (x->batch != NULL || !x->has_waiter || p->is_resting[TXN_LANE_CHEAP])) turns_release(g);
-    if (x->batch != NULL) txn_note_news(g->w); /* whether another batch is wanted */
+    if (x->batch != NULL) txn_note_news(g->w); /* The next pass sees whether another batch is wanted. */
     x->g = NULL;
     kv_list_append(&p->s->stations, &x->link);
 }
@@ -216,7 +217,7 @@ static void survey(struct pass *p)
     }
 }
 
-/* A script without locks reads keys that no other member could be told of. */
+/* Returns the size limit of the member's batch. A script without locks runs alone, since it may read any key. */
 static uint32_t share_max(const struct txn_member *m)
 {
     return m->hash_count == 0 || (m->is_reader && m->plan.finds_keys) ? 1 : m->share_max;
@@ -241,7 +242,7 @@ static bool has_room(const struct txn_batch *b, const struct txn_member *m)
     return has_room_for(b, 1, share_max(m), m->hash_count, m->request_bytes);
 }
 
-/* A batch that it has a key or its connection in common with. */
+/* Returns whether the member may join a batch with which it has a key or its connection in common. */
 static bool may_join(const struct txn_batch *b, const struct txn_member *m)
 {
     if (b->is_reader != m->is_reader || b->keyspace != m->request->body.keyspace || !has_room(b, m)) return false;
@@ -265,7 +266,7 @@ static void join(struct pass *p, struct txn_batch *b, struct transaction *t)
     txn_batch_add(b, m);
 }
 
-/* NULL: out of memory, and the transaction has been answered. */
+/* Makes a batch for the transaction. If memory is short, it fails the transaction and returns NULL. */
 static struct txn_batch *begin_batch(struct pass *p, struct transaction *t)
 {
     struct txn_member *m = &t->member;
@@ -283,7 +284,7 @@ static struct txn_batch *begin_batch(struct pass *p, struct transaction *t)
     return b;
 }
 
-/* (5). False: it has to wait. */
+/* (5). Returns false if the transaction has to wait. */
 static bool mix(struct pass *p, struct transaction *t)
 {
     const struct txn_member *m = &t->member;
@@ -304,8 +305,9 @@ static bool mix(struct pass *p, struct transaction *t)
     return true;
 }
 
-/* A transaction has keys of both. If it waited instead, so would all behind it, and batches on a few hot keys would
- * stay tiny. The two have no key or connection in common, so the members of one may follow those of the other. */
+/* Merges two batches that have not started, because a transaction has keys of both. Otherwise it and all transactions
+ * behind it would wait, and batches on a few hot keys would stay tiny. The two batches have no key or connection in
+ * common, so the members of one may follow those of the other. */
 static bool merge(struct pass *p, struct txn_batch *b, struct txn_batch *other)
 {
     bool is_unmixable = b->is_contended || other->is_contended || b->finds_keys || other->finds_keys;
@@ -328,7 +330,7 @@ static bool merge(struct pass *p, struct txn_batch *b, struct txn_batch *other)
     return true;
 }
 
-/* Before its first two-phase batch. A script that may be retried logs its record, whatever it does. */
+/* Guesses once whether a script only reads. A script that may be retried never does, since it writes a dedup record. */
 static void judge(const struct pass *p, struct transaction *t)
 {
     struct txn_member *m = &t->member;
@@ -351,9 +353,10 @@ static void note_stalled_partition(struct txn_member *m)
     }
 }
 
-enum placement { PLACED, WAITS, WAITS_ASIDE /* for a stuck batch, so others may overtake it */ };
+/* With WAITS_ASIDE, the transaction waits for a stuck batch, and others may overtake it. */
+enum placement { PLACED, WAITS, WAITS_ASIDE };
 
-/* `b` is the batch of the one before it, or NULL. `names` are of the keys that it is batched by. */
+/* `b` is the batch of the transaction's predecessor, or NULL. `names` are the hashes that the batch is chosen by. */
 static enum placement find_batch(struct pass *p, struct transaction *t, struct txn_batch *b, const uint64_t *names,
                                  uint32_t count)
 {
@@ -397,7 +400,7 @@ static void place_in_two_phases(struct pass *p, struct transaction *t, struct tx
 
 /* ---- the pass ---- */
 
-/* A slow script whose deadline leaves it no time to run, so its origin had better try. */
+/* Returns whether a guest is a slow script whose deadline leaves it no time to run here. Its origin then runs it. */
 static bool is_late_guest(const struct pass *p, const struct transaction *t)
 {
     const struct txn_member *m = &t->member;
@@ -406,7 +409,7 @@ static bool is_late_guest(const struct pass *p, const struct transaction *t)
            txn_member_lane(m) == TXN_LANE_SLOW;
 }
 
-/* True: it has left the queue. */
+/* Takes a transaction out of the queue if it must not run here. Returns whether it has done so. */
 static bool dismiss(const struct pass *p, struct transaction *t)
 {
     struct txn_member *m = &t->member;
@@ -422,7 +425,7 @@ static bool dismiss(const struct pass *p, struct transaction *t)
     return true;
 }
 
-/* True: it has to wait for a batch. */
+/* Tries to put a transaction into a batch. Returns true if it has to wait for one. */
 static bool place(struct pass *p, struct transaction *t)
 {
     struct txn_member *m = &t->member;
@@ -432,12 +435,12 @@ static bool place(struct pass *p, struct transaction *t)
     bool follows = !txn_member_is_first(m);
     const struct txn_member *before = txn_member_before(m);
     struct txn_batch *b = before != NULL ? before->batch : NULL;
-    if (follows) { /* its time begins with its turn */
+    if (follows) { /* Its wait begins only when its predecessor has ended. */
         t->queued_ns = p->now_ns;
         txn_member_begin_wait(m);
     }
     if (follows && b == NULL) return true;
-    if (txn_listings_wanted(&m->listings) != NULL) return true; /* it must show what the one before it writes */
+    if (txn_listings_wanted(&m->listings) != NULL) return true; /* The answer must show its predecessor's writes. */
     if (b != NULL && b->group != 0 && (m->needs_two_phases || b->group != t->group)) return true;
     if (!m->needs_two_phases && (b == NULL || b->group != 0)) {
         struct station *x = station_of(p, t);

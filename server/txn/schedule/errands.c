@@ -4,8 +4,9 @@
 #include "server/request/subrequest.h"
 #include "server/txn/schedule/scheduler.h"
 
-/* What a transaction needs before it joins a batch. It holds no lock meanwhile, and keeps no batch waiting. */
-enum { EVAL_ERRANDS_MAX = 32 }; /* further scripts that bring their source run without being stored */
+/* An errand gets something that a transaction needs before it joins a batch. The transaction holds no lock meanwhile,
+ * and keeps no batch waiting. */
+enum { EVAL_ERRANDS_MAX = 32 }; /* Further scripts that bring their source run without being stored. */
 
 static void errand_ended(struct transaction *t)
 {
@@ -44,7 +45,7 @@ static void take_listing(struct txn_member *m, const struct kv_reply *reply)
 {
     char why[256];
     enum kv_err err = reply->err == KV_OK ? txn_listings_fill(&m->listings, reply->value) : reply->err;
-    if (err == KV_CONDITION) err = KV_BAD_ARGUMENT; /* a refused flush; to EXEC, KV_CONDITION means a failed WATCH */
+    if (err == KV_CONDITION) err = KV_BAD_ARGUMENT; /* EXEC would take a refused flush for a failed WATCH. */
     if ((reply->err == KV_TOO_BIG || reply->err == KV_CONDITION) && reply->detail.size > 0)
         (void)snprintf(why, sizeof why, "%.*s", (int)reply->detail.size, (const char *)reply->detail.data);
     else
@@ -68,8 +69,8 @@ bool errands_list_keys(struct transaction *t)
     struct txn_member *m = &t->member;
     const struct txn_listing *wanted = txn_listings_wanted(&m->listings);
     if (wanted == NULL) return true;
-    m->needs_two_phases = true; /* only there does its plan have all keys that it uses */
-    if (wanted->flush != KV_OP_NONE && m->guest.is_guest) { /* only its origin knows whom the audit log names */
+    m->needs_two_phases = true; /* Only in two phases does its plan have all keys that it uses. */
+    if (wanted->flush != KV_OP_NONE && m->guest.is_guest) { /* Only the origin can write the audit log. */
         m->guest.verdict = TXN_GIVEN_UP;
         txn_note_news(m->w);
         return false;
@@ -97,7 +98,7 @@ bool errands_list_keys(struct transaction *t)
 
 /* ---- a plain command beyond the limits of transactions ---- */
 
-/* Its successors wait meanwhile. */
+/* The command leaves the scheduler and is planned again. Its successors wait meanwhile. */
 bool errands_run_alone(struct transaction *t)
 {
     struct txn_member *m = &t->member;
@@ -116,7 +117,7 @@ bool errands_run_alone(struct transaction *t)
 struct warming {
     struct worker_job job;
     struct store_warm io;
-    struct transaction *transaction; /* NULL: it has ended */
+    struct transaction *transaction; /* It is NULL once the transaction has ended. */
 };
 
 static void cancel_warming(struct transaction *t)

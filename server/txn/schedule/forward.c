@@ -25,7 +25,7 @@ static void finish(struct txn_member *m, struct kv_reply reply)
     struct request *r = txn_member_detach(m);
     if (reply.applied != KV_APPLIED_YES && request_may_have_applied(r)) reply.applied = KV_APPLIED_MAYBE;
     if (reply.applied == KV_APPLIED_MAYBE && m->plan.is_read_only) reply.applied = KV_APPLIED_NO;
-    if (reply.applied == KV_APPLIED_MAYBE) reply.value = kv_slice(NULL, 0); /* it may say "applied: no" */
+    if (reply.applied == KV_APPLIED_MAYBE) reply.value = kv_slice(NULL, 0); /* Its text may say "applied: no". */
     request_conclude(r, &reply);
 }
 
@@ -117,7 +117,7 @@ void forward_tick(struct txn_scheduler *s, uint64_t now_ns)
 
 /* ---- sending ---- */
 
-/* This node decides which scripts exist. False: it lacks a source too, or they are too large. */
+/* Appends the sources that the home may lack. Returns false if this node lacks one too, or if they are too large. */
 static bool gather_sources(struct transaction *t, struct kv_buf *out)
 {
     const struct txn_member *m = &t->member;
@@ -134,7 +134,8 @@ static bool gather_sources(struct transaction *t, struct kv_buf *out)
     return !out->failed && m->request_bytes + out->size <= SENT_BYTES_MAX;
 }
 
-/* Any script gets an empty audience, since that costs nothing. False: it needs one that is too large. */
+/* The header lists this node's subscriptions if the script is known to publish, or if there are none. Returns false if
+ * the script needs a list that is too large. */
 static bool make_header(struct transaction *t, struct kv_buf *out)
 {
     const struct txn_member *m = &t->member;
@@ -185,7 +186,7 @@ bool forward_send(struct transaction *t, struct txn_home home)
     struct kv_buf header = {0}, sources = {0};
     assert(r->memory != NULL && r->body.hops == 0);
     t->sending.home = home;
-    t->sending.home.key = kv_arena_copy(&t->member.plan.memory, home.key); /* it may be that of its predecessor */
+    t->sending.home.key = kv_arena_copy(&t->member.plan.memory, home.key); /* Its predecessor may own the key. */
     if (t->sending.home.key.data == NULL) return false;
     struct kv_slice *args = malloc((TXN_RUN_OWN + r->body.arg_count) * sizeof *args);
     struct subrequest run = {.op = KV_OP_TXRUN,

@@ -14,7 +14,7 @@ static void take(struct request *r, const struct kv_key_rule *rule, struct group
     }
     struct kv_txn_command own = {header.op, r->body.args + TXN_RUN_OWN, r->body.arg_count - TXN_RUN_OWN};
     bool is_planned = txn_plan_make(&plan, rule, &own) == KV_OK && plan.key_count > 0;
-    if (!is_planned) { /* its origin says why */
+    if (!is_planned) { /* The guest is returned, and its origin reports the error. */
         txn_plan_free(&plan);
         plan = (struct txn_plan){0};
     }

@@ -37,16 +37,17 @@ void home_return(struct transaction *t)
     txn_note_news(w);
 }
 
-/* NULL: several, or not known. */
+/* Returns the partition that holds all of the member's keys, or NULL if there are several or it is not known. */
 static const struct partition *only_partition(const struct txn_member *m)
 {
     const struct txn_plan *plan = &m->plan;
     if (plan->key_count == 0) return NULL;
-    const struct partition *p = request_partition(m->w, plan->keys[0].key); /* a partition is a range of sorted keys */
+    const struct partition *p = request_partition(m->w, plan->keys[0].key); /* The keys are sorted. */
     return plan->key_count == 1 || p == request_partition(m->w, plan->keys[plan->key_count - 1].key) ? p : NULL;
 }
 
-/* Other Redis commands stay: they may turn out to be large, or belong to a blocked client. */
+/* Returns whether a transaction across partitions may run on another node. Most plain Redis commands may not, because
+ * they can turn out to be large, or belong to a blocked client. */
 static bool may_go_across(const struct transaction *t)
 {
     const struct txn_member *m = &t->member;
@@ -56,7 +57,8 @@ static bool may_go_across(const struct transaction *t)
            !kv_op_is_redis(m->op);
 }
 
-/* The batches of several nodes would take turns at its lock. At one node they are a single batch. */
+/* Returns the leader of a contended key as the home. The transactions of all nodes then form one batch there, instead
+ * of several batches that take turns at the key's lock. */
 static struct txn_home contended_home(const struct transaction *t)
 {
     const struct txn_member *m = &t->member;
