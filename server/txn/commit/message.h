@@ -13,30 +13,30 @@ enum { TXN_RUN_HEADER_BYTES = 2 + 1 + 8 + 8 };
 
 struct txn_run_header {
     enum kv_op op;
-    bool is_sole;   /* no other sending of it is under way, so it needs no idempotency record unless it writes */
+    bool is_sole; /* No other sending is under way, so the transaction needs no dedup record unless it writes. */
     bool has_audience;
-    struct kv_slice audience; /* the subscribers of its origin (pubsub.h) */
-    bool is_across;           /* it needs two phases, so its home is the node that leads the key */
-    bool is_patient; /* its client has chosen no deadline */
+    struct kv_slice audience;     /* These are the subscriptions at its origin (pubsub.h). */
+    bool is_across;               /* It needs two phases, and its home is the node that leads the key. */
+    bool is_patient;              /* Its client has chosen no deadline. */
     bool is_pipelined, is_logged; /* See enum plan_reason. */
     uint64_t ticket, access_version; /* Its scripts follow that user's rules, as of this table or a later one. */
 };
-void txn_run_header_put(const struct txn_run_header *h, uint8_t out[TXN_RUN_HEADER_BYTES]); /* all but the audience */
+void txn_run_header_put(const struct txn_run_header *h, uint8_t out[TXN_RUN_HEADER_BYTES]); /* Omits the audience. */
 bool txn_run_header_parse(struct kv_slice bytes, struct txn_run_header *out);
 
 enum txn_verdict {
     TXN_DONE,
-    /* With the others, this sending has had no effect. */
+    /* With any of the following verdicts, this sending has had no effect. */
     TXN_NO_SOURCE = 2,
-    TXN_NO_AUDIENCE, /* it publishes */
-    TXN_GIVEN_UP = 5 /* it has waited or conflicted too often, or is too large */
+    TXN_NO_AUDIENCE, /* The script publishes, and the header had no audience. */
+    TXN_GIVEN_UP = 5 /* The transaction has waited or conflicted too often, or is too large. */
 };
 
 struct txn_run_answer {
     enum txn_verdict verdict;
     enum kv_err err;
     struct kv_slice messages, value;
-    bool kept_to_declared; /* txn_result */
+    bool kept_to_declared; /* See struct txn_result. */
 };
 void txn_run_answer_put(const struct txn_run_answer *a, struct kv_buf *out);
 bool txn_run_answer_parse(struct kv_slice bytes, struct txn_run_answer *out);

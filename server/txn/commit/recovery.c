@@ -20,16 +20,16 @@
 enum {
     LOOK_MS = 50,
     AGAIN_MS = 150,
-    NEW_LEADER_MS = 300, /* renewals are not replicated: a live coordinator needs time to send another */
+    NEW_LEADER_MS = 300, /* Renewals are not replicated, so a live coordinator needs time to send another. */
     RECOVERIES_MAX = 1024
 };
 
 struct recovery {
     struct txn_driver driver;
-    uint64_t name; /* in txn_state.recovering */
+    uint64_t name; /* This is its key in txn_state.recovering. */
     uint32_t partition;
     bool has_primary;    /* The overdue lock is the primary. */
-    struct kv_buf items; /* the primary, then the items that it lists, or those of add_secondaries() */
+    struct kv_buf items; /* The primary comes first, then the items that it lists or those of add_secondaries(). */
 };
 
 static bool leads_locks(const struct group *g)
@@ -47,7 +47,7 @@ static bool slots_make(struct recovery *r)
     return true;
 }
 
-/* The transaction's locks in this partition. There may be thousands: list them once the primary is gone. */
+/* Adds the transaction's locks in this partition. There may be thousands, so this waits until the primary is gone. */
 static bool add_secondaries(struct recovery *r)
 {
     struct group *g = worker_group(r->driver.w, r->partition);
@@ -165,7 +165,7 @@ static void recover(struct group *g, struct lock *lock, uint64_t now_ns)
 static void excuse(const struct worker *w, struct lock *lock, uint32_t node, uint64_t lag_ns, uint64_t now_ns)
 {
     uint64_t renewed_ns = now_ns + KV_MS(lock->ttl_ms), max_ns = w->config->raft_busy_max;
-    bool is_anybodys = (lock->flags & TXN_STEP_RESERVES) != 0; /* a reservation names no coordinator */
+    bool is_anybodys = (lock->flags & TXN_STEP_RESERVES) != 0; /* A reservation names no coordinator. */
     assert(lock->is_primary);
     if (lock->is_committed || (node != 0 && lock->node != node && !is_anybodys)) return;
     if (lock->due_ns >= renewed_ns || lock->excused_ns >= max_ns) return;
@@ -201,7 +201,7 @@ void recovery_tick(struct worker *w, uint64_t now_ns)
 {
     if (now_ns < w->txn->recover_ns || w->stopping || w->poisoned) return;
     w->txn->recover_ns = now_ns + KV_MS(LOOK_MS);
-    for (uint32_t i = 0; i < w->active.count; i++) { /* a leader with locks does not go quiescent */
+    for (uint32_t i = 0; i < w->active.count; i++) { /* A leader with locks never becomes quiescent. */
         struct group *g = w->active.at[i];
         if (!leads_locks(g)) continue;
         if (now_ns < g->led_ns + peers_allow_distance(w, KV_MS(NEW_LEADER_MS))) continue;
