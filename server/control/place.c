@@ -15,6 +15,7 @@
 #include "server/commands/entry_rules.h"
 #include "server/control/coordinator.h"
 #include "server/control/state.h"
+#include "server/core/machine.h"
 #include "server/replica/reshape/birth.h"
 #include "server/request/request.h"
 
@@ -23,7 +24,8 @@ enum { LOOK_MS = 50, BIRTHS_MAX = 256 }; /* partitions of which nodes are told i
 /* ---- choosing ---- */
 
 struct candidate {
-    uint32_t node, replicas, capacity;
+    const struct nodes_entry *node;
+    uint32_t replicas, capacity;
     uint64_t store;
     bool is_away;
 };
@@ -45,7 +47,9 @@ static uint32_t candidates_find(struct worker *w, const struct kv_keyspace *k, s
     const struct nodes_entry *n;
     uint32_t count = 0;
     for (uint32_t i = 0; (n = nodes_at(w, i)) != NULL; i++) {
-        struct candidate c = {.node = n->id, .capacity = n->capacity == 0 ? KV_NODE_CAPACITY_DEFAULT : n->capacity, .store = peer_birthmark(w->peers, n->id)};
+        struct candidate c = {.node = n,
+                              .capacity = n->capacity == 0 ? KV_NODE_CAPACITY_DEFAULT : n->capacity,
+                              .store = peer_birthmark(w->peers, n->id)};
         if (n->state != KV_NODE_UP || c.store == 0 || !may_hold(n, k)) continue;
         c.replicas = nodes_replicas(w, n->id);
         c.is_away = n->id != w->node_id && !peer_connected(w->peers, n->id);
@@ -54,6 +58,55 @@ static uint32_t candidates_find(struct worker *w, const struct kv_keyspace *k, s
         out[at] = c;
     }
     return count;
+}
+
+/* Measures how likely two nodes are to fail together. As in placement.c, a shared zone outweighs any machines. */
+static uint32_t crowding(const struct nodes_entry *a, const struct nodes_entry *b)
+{
+    bool shares_machine = machine_is_shared(a, b);
+    bool shares_zone = shares_machine || (a->zone[0] != '\0' && strcmp(a->zone, b->zone) == 0);
+    return shares_zone ? KV_REPLICAS_MAX * KV_REPLICAS_MAX + shares_machine : 0;
+}
+
+/* Sums the crowding within the `replicas` candidates from `first` on, in a ring of `count`. */
+static uint32_t partition_crowding(const struct candidate *ring, uint32_t count, uint32_t first, uint32_t replicas)
+{
+    uint32_t sum = 0;
+    for (uint32_t i = first; i < first + replicas; i++)
+        for (uint32_t k = first; k < i; k++) sum += crowding(ring[i % count].node, ring[k % count].node);
+    return sum;
+}
+
+static bool is_evenly_spread(const struct candidate *ring, uint32_t count, uint32_t replicas)
+{
+    for (uint32_t first = 1; first < count; first++)
+        if (partition_crowding(ring, count, first, replicas) > partition_crowding(ring, count, 0, replicas))
+            return false;
+    return true;
+}
+
+/* exec_partition() gives each partition consecutive nodes of a ring. So this orders the candidates to keep neighbours
+ * in different zones and machines. It returns the size of the largest ring in which no partition is more crowded than
+ * the first one. A node that is away counts only if there are too few others. */
+static uint32_t candidates_spread(struct candidate *ring, uint32_t count, uint32_t replicas)
+{
+    for (uint32_t at = 1; at < count; at++) {
+        uint32_t best = at, least = UINT32_MAX;
+        for (uint32_t i = at; i < count && ring[i].is_away == ring[at].is_away; i++) {
+            uint32_t sum = 0;
+            for (uint32_t back = 1; back < replicas && back <= at; back++)
+                sum += crowding(ring[i].node, ring[at - back].node);
+            if (sum >= least) continue;
+            best = i;
+            least = sum;
+        }
+        struct candidate next = ring[best];
+        memmove(ring + at + 1, ring + at, (best - at) * sizeof *ring);
+        ring[at] = next;
+    }
+    uint32_t size = count < KV_REPLICAS_MAX ? count : KV_REPLICAS_MAX;
+    while (size > replicas && (ring[size - 1].is_away || !is_evenly_spread(ring, size, replicas))) size--;
+    return size;
 }
 
 /* As they will be after a membership change that is under way. */
@@ -114,11 +167,10 @@ bool place_choose(struct group *g, struct kv_slice wanted, struct kv_buf *out)
         uint32_t needed = k.replicas == 0 ? KV_REPLICAS_DEFAULT : k.replicas;
         while (present < count && !found[present].is_away) present++;
         k.has_stores = !is_at_home(g, &k, present);
-        k.node_count = 0;
-        if (!k.has_stores) count = 0;
-        for (uint32_t i = 0; i < count && k.node_count < KV_REPLICAS_MAX && (!found[i].is_away || k.node_count < needed); i++) {
-            k.stores[k.node_count] = found[i].store;
-            k.nodes[k.node_count++] = found[i].node;
+        k.node_count = k.has_stores ? candidates_spread(found, count, needed) : 0;
+        for (uint32_t i = 0; i < k.node_count; i++) {
+            k.stores[i] = found[i].store;
+            k.nodes[i] = found[i].node->id;
         }
         can = !k.has_stores || k.node_count > 0;
         bool gets_limit = k.value_bytes_max == 0;

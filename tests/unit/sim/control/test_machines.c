@@ -84,6 +84,39 @@ START_TEST(machines_count_within_a_zone)
 }
 END_TEST
 
+static void tune_without_moves(void *, struct config *c)
+{
+    c->coordinator_enabled = false;
+}
+
+/* Partition 0 has five replicas, so its leader chooses the keyspace's nodes. With five nodes, one machine has only one. */
+START_TEST(a_new_keyspace_begins_on_different_machines)
+{
+    for (uint32_t nodes = 5; nodes <= 6; nodes++) {
+        const struct partition *p;
+        uint32_t found = 0, used = 0;
+        start((struct cluster_options){
+            .nodes = nodes, .replicas = 5, .partitions = 1, .shares_machines = true, .tune = tune_without_moves});
+        define_keyspace(KV_OP_KSCREATE,
+                        &(struct kv_keyspace){.name = kv_str("orders"), .kind = KV_KEY_HASH, .partitions = 6});
+        for (uint32_t i = 0; (p = map_at(cluster_worker(cluster, 1), i)) != nullptr; i++) {
+            const struct descriptor *d = map_newest_descriptor(p);
+            uint32_t machines = 0;
+            if (d->keyspace != defaults.keyspace) continue;
+            for (const struct descriptor_replica *r = d->replicas; r < d->replicas + d->replica_count; r++) {
+                machines |= 1u << (r->node + 1) / 2;
+                used |= 1u << r->node;
+            }
+            ck_assert_int_eq(__builtin_popcount(machines), 3);
+            found++;
+        }
+        ck_assert_uint_eq(found, 6);
+        ck_assert_int_eq(__builtin_popcount(used), nodes == 6 ? 6 : 3);
+        finish();
+    }
+}
+END_TEST
+
 START_TEST(doctor_warns_until_a_node_moves)
 {
     start((struct cluster_options){.nodes = 3, .partitions = 1, .shares_machines = true, .tune = tune});
@@ -147,5 +180,6 @@ START_TEST(long_names_stay_different)
 END_TEST
 
 UNIT_MAIN("machines", six_nodes_survive_the_loss_of_any_of_three_machines, machines_count_within_a_zone,
-          doctor_warns_until_a_node_moves, no_row_names_a_machine_before_finalizing,
-          nodes_without_the_setting_share_the_machine_of_their_host, long_names_stay_different)
+          a_new_keyspace_begins_on_different_machines, doctor_warns_until_a_node_moves,
+          no_row_names_a_machine_before_finalizing, nodes_without_the_setting_share_the_machine_of_their_host,
+          long_names_stay_different)
