@@ -314,6 +314,11 @@ static void files_poll(struct env_timer *timer)
 {
     struct process *p = container_of(timer, struct process, watch_timer);
     struct env *env = env_uv_env(p->uv);
+    if (!p->stopping && bootstrap_is_refused(p->worker)) { /* See (5) in pod.h. */
+        JOURNAL(&p->journal, main, WARN, "pod-starts-over", "why=\"another pod refuses this one as a founder\"");
+        p->failed = true;
+        stop(p);
+    }
     if (p->stopping) return;
     record_renew(p);
     bool has_new_clients = file_watch_poll(&p->clients_watch), has_new_users = file_watch_poll(&p->users_watch);

@@ -35,6 +35,15 @@ void bootstrap_require_all(struct worker *w)
     w->lineage->needs_all = true;
 }
 
+bool bootstrap_is_refused(const struct worker *w)
+{
+    if (!w->awaits_bootstrap || !w->lineage->needs_all) return false;
+    struct peer_report peer;
+    for (uint32_t i = 0; (peer = peer_report_at(w->peers, i)).node != nullptr; i++)
+        if (peer.mismatch[0] != '\0') return true;
+    return peers_shun(w->peers);
+}
+
 /* ---- the number of partitions ---- */
 
 static uint32_t partitions_of(uint32_t field)

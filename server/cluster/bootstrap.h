@@ -20,6 +20,8 @@ bool bootstrap_tick(struct worker *w, uint64_t now_ns); /* true, once: create th
 uint32_t bootstrap_partitions(const struct worker *w);  /* of `default`, by (5) */
 /* Makes (2) need all founders. It is for pods, where no operator has checked that the absent founder is empty. */
 void bootstrap_require_all(struct worker *w);
+/* True if this node waits for all founders, and will not get them, because one has another cluster id or key. */
+bool bootstrap_is_refused(const struct worker *w);
 void bootstrap_fill_beat(const struct worker *w, uint32_t to, struct peer_beat *beat);
 /* Why an empty node that knows no partition cannot serve, and what to do about it. Static. */
 const char *bootstrap_advice(const struct worker *w);

@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <ctype.h>
 #include <errno.h>
+#include <inttypes.h>
 #include <limits.h>
 #include <netdb.h>
 #include <signal.h>
@@ -11,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "client/base/host.h"
@@ -236,17 +238,24 @@ static bool is_removed(const struct pod *p, const struct membership *stored)
     return is_dropped;
 }
 
+/* Renames the data directory to DATA.REASON-NUMBER. */
+static bool set_aside(struct pod *p, const char *reason, uint64_t number)
+{
+    struct path aside;
+    const char *data = p->config->node_data;
+    (void)snprintf(aside.text, sizeof aside.text, "%s.%s-%" PRIu64, data, reason, number);
+    if (rename(data, aside.text) != 0)
+        return refuse(p, "cannot rename %s to %s: %s", data, aside.text, strerror(errno));
+    JOURNAL(p->journal, main, INFO, "pod-starts-empty", "kept=\"%s\"", aside.text);
+    return true;
+}
+
 static bool set_aside_if_removed(struct pod *p)
 {
     static struct membership stored;
-    struct path aside;
-    const char *data = p->config->node_data;
     if (!stored_membership_read(p, &stored) || !is_removed(p, &stored)) return true;
-    (void)snprintf(aside.text, sizeof aside.text, "%s.removed-%u", data, stored.node);
-    if (rename(data, aside.text) != 0)
-        return refuse(p, "%s belongs to a removed node, and cannot be renamed: %s", data, strerror(errno));
-    JOURNAL(p->journal, main, INFO, "pod-was-removed", "node=%u kept=\"%s\"", stored.node, aside.text);
-    return true;
+    JOURNAL(p->journal, main, INFO, "pod-was-removed", "node=%u", stored.node);
+    return set_aside(p, "removed", stored.node);
 }
 
 /* Makes the directory, and lists admin.key in its file of client keys. */
@@ -294,33 +303,28 @@ static bool settings_read(struct pod *p, const char *directory)
     return true;
 }
 
-static bool place_empty(struct pod *p)
-{
-    for (uint32_t round = 0;; round++) {
-        struct contact contact;
-        if (contact_find(p, KV_NODES_MAX, &contact)) {
-            bool has_token = join_through(p, &contact);
-            kv_close(contact.kv);
-            if (has_token) return true;
-        } else if (p->name.ordinal < p->count && resolves(p->permit)) {
-            return found(p);
-        } else {
-            (void)refuse(p, "this pod is empty, reaches no cluster, and may not found one; if all volumes are lost, "
-                            "see docs/guide/kubernetes.md");
-        }
-        if (round % ROUNDS_PER_LOG_LINE == 0) JOURNAL(p->journal, main, WARN, "pod-waiting", "why=\"%s\"", p->why);
-        (void)sleep(PAUSE_S);
-    }
-}
-
 static bool place(struct pod *p)
 {
     if (!set_aside_if_removed(p) || !data_prepare(p)) return false;
     if (data_has(p, "membership")) return true;
-    /* A joiner stores the membership first. So a store without it is that of a founder that was interrupted. */
-    if (!data_has(p, "identity")) return place_empty(p);
-    if (p->name.ordinal < p->count) return found(p);
-    return refuse(p, "%s has data but no file membership; next: give the pod an empty volume", p->config->node_data);
+    /* A joiner stores the membership first. So a store without it is that of a founder that did not finish. */
+    bool was_founding = data_has(p, "identity");
+    for (uint32_t round = 0;; round++) {
+        struct contact contact;
+        bool has_cluster = contact_find(p, KV_NODES_MAX, &contact);
+        if (has_cluster) {
+            bool has_token = join_through(p, &contact);
+            kv_close(contact.kv);
+            if (has_token)
+                return !was_founding || (set_aside(p, "unfounded", (uint64_t)time(nullptr)) && data_prepare(p));
+        } else {
+            (void)refuse(p, "this pod is empty, reaches no cluster, and may not found one; if all volumes are lost, "
+                            "see docs/guide/kubernetes.md");
+        }
+        if (p->name.ordinal < p->count && (was_founding || (!has_cluster && resolves(p->permit)))) return found(p);
+        if (round % ROUNDS_PER_LOG_LINE == 0) JOURNAL(p->journal, main, WARN, "pod-waiting", "why=\"%s\"", p->why);
+        (void)sleep(PAUSE_S);
+    }
 }
 
 static void exit_at_once(int)

@@ -18,7 +18,9 @@
  * (3) Otherwise the pods found a cluster by cluster/bootstrap.h, but only while the permit resolves. Every pod of the
  *     set is a founder, and must agree. So one pod that has data, or that does not answer, prevents the founding.
  *     The pods derive the cluster's id and each other's keys from admin.key.
- * (4) Any other empty pod waits, since an empty volume cannot tell a new cluster from a lost one. */
+ * (4) Any other empty pod waits, since an empty volume cannot tell a new cluster from a lost one.
+ * (5) A founder that another pod refuses exits, and decides again when Kubernetes restarts it. The number of pods may
+ *     have changed, or the other pod may belong to a cluster. To join that, the founder renames its directory. */
 constexpr uint32_t POD_COUNT_MIN = 3;
 
 /* Completes the configuration, and blocks for as long as (4) holds. On failure `why` has one line. */

@@ -1,5 +1,6 @@
 #!/bin/sh
-# kvd --pod without Kubernetes: a removed pod joins again, and empty pods found no cluster beside one that has data.
+# kvd --pod without Kubernetes: a removed pod joins again, empty pods found no cluster beside one that has data, and a
+# founder that the others refuse starts over.
 # test: soak
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
@@ -58,3 +59,33 @@ at 0 put second 1 --timeout 5s 2>/dev/null && die "three empty pods of five foun
 start 3 4
 for pod in 0 1 2; do until_ok 30 logs $pod bootstrap-ignored || die "the pods with data do not stop the founding"; done
 echo "ok: no cluster is founded until every pod has answered"
+
+# Restarts the pods that have ended, as a kubelet does, and asks the first one whether the cluster is ready.
+is_ready_after_restarts() { # ORDINAL..
+    for ordinal; do
+        if logs "$ordinal" ' stopped '; then wait "$(cat "$T/$ordinal.pid")"; start "$ordinal"; fi
+    done
+    at "$1" ready --timeout 1s
+}
+
+# The number of pods changes while two of them wait for the third.
+stop 0 1 2 3 4
+rm -r "$T"/volume-?
+echo 3 >"$T/pod/pods"
+start 0 1
+until_ok 20 logs 0 link-up && until_ok 20 logs 1 link-up || die "the empty pods do not meet"
+echo 4 >"$T/pod/pods"
+start 2 3
+until_ok 30 is_ready_after_restarts 0 1 2 3 && at 0 put kept 3 >/dev/null || die "the founders stay stuck"
+echo "ok: founders that differ in the number of pods start over"
+
+# The cluster is installed again with another number of pods, and an empty pod starts before the others.
+at 1 ready --timeout 30s && at 2 ready --timeout 30s && at 3 ready --timeout 30s || die "the cluster is not ready"
+stop 0 1 2 3
+rm -r "$T/volume-0"
+echo 5 >"$T/pod/pods"
+start 0
+until_ok 20 logs 0 bootstrap-waiting || die "the empty pod is no founder"
+start 1 2 3
+until_ok 30 is_ready_after_restarts 0 || die "the empty pod stays a founder"
+expect "a founder that meets a cluster joins it" 3 "$(at 0 get kept -o raw)"
