@@ -25,6 +25,7 @@
 #include "server/core/keys.h"
 #include "storage/disk/disk_uv.h"
 
+constexpr size_t CLUSTER_ID_BYTES = 16;
 constexpr uint32_t ASK_MS = 1000;
 constexpr uint32_t TOKEN_CALL_MS = 5000;
 constexpr uint32_t PAUSE_S = 1;
@@ -100,23 +101,33 @@ static bool resolves(const char *host)
     return true;
 }
 
-/* Asks the first `count` pods. Beyond the size of the set it goes on while names resolve, since pods may remain of a
- * larger one. On success the caller closes `out->kv`. */
+/* Reads the map of a pod. On success the caller closes `out->kv`. */
+static bool contact_open(const struct pod *p, const char *host, struct contact *out)
+{
+    char why[KV_TEXT_BYTES];
+    struct kv_result r;
+    (void)snprintf(out->address, sizeof out->address, "%s:%u", host, (uint16_t)p->config->native_port);
+    struct kv_options o = {.addresses = out->address, .key_file = p->admin_path.text, .timeout_ms = ASK_MS};
+    if (kv_open(&o, &out->kv, why) != KV_OK) return false;
+    enum kv_err err = kv_map_read(out->kv, true, &out->map, &r);
+    out->node = r.node;
+    if (err == KV_OK && out->map->cluster.size == CLUSTER_ID_BYTES) return true;
+    if (err == KV_AUTH) JOURNAL(p->journal, main, WARN, "pod-refused", "by=%s why=\"it rejects admin.key\"", host);
+    kv_close(out->kv);
+    return false;
+}
+
+/* Looks for a formed cluster among the first `count` pods. Beyond the size of the set it goes on while names resolve,
+ * since pods may remain of a larger one. On success the caller closes `out->kv`. */
 static bool contact_find(const struct pod *p, uint32_t count, struct contact *out)
 {
     for (uint32_t ordinal = 0; ordinal < count; ordinal++) {
-        char host[CONFIG_TEXT_BYTES], why[KV_TEXT_BYTES];
-        struct kv_result r;
+        char host[CONFIG_TEXT_BYTES];
         if (ordinal == p->name.ordinal) continue;
         host_of(p, ordinal, host);
         if (ordinal >= p->count && !resolves(host)) break;
-        (void)snprintf(out->address, sizeof out->address, "%s:%u", host, (uint16_t)p->config->native_port);
-        struct kv_options o = {.addresses = out->address, .key_file = p->admin_path.text, .timeout_ms = ASK_MS};
-        if (kv_open(&o, &out->kv, why) != KV_OK) continue;
-        enum kv_err err = kv_map_read(out->kv, true, &out->map, &r);
-        out->node = r.node;
-        if (err == KV_OK && out->map->nodes_version > 0) return true;
-        if (err == KV_AUTH) JOURNAL(p->journal, main, WARN, "pod-refused", "by=%s why=\"it rejects admin.key\"", host);
+        if (!contact_open(p, host, out)) continue;
+        if (out->map->nodes_version > 0) return true;
         kv_close(out->kv);
     }
     return false;
@@ -138,7 +149,7 @@ static bool join_through(struct pod *p, const struct contact *contact)
     uint8_t hash[JOIN_TOKEN_HASH_BYTES];
     char id[21];
     uint32_t replaces = predecessor_of(p, contact->map);
-    if (contact->map->cluster.size != sizeof token.cluster) return refuse(p, "%s has no cluster id", contact->address);
+    static_assert(sizeof token.cluster == CLUSTER_ID_BYTES);
     memcpy(token.cluster, contact->map->cluster.data, sizeof token.cluster);
     randombytes_buf(token.secret, sizeof token.secret);
     for (const struct kv_node_info *n = contact->map->nodes; n < contact->map->nodes + contact->map->node_count; n++)
@@ -159,22 +170,51 @@ static bool join_through(struct pod *p, const struct contact *contact)
 
 /* ---- founding ---- */
 
-/* Subkey N is the secret key of node N. The cluster's id has a subkey for each number of founders, so that pods which
- * differ in that number refuse each other. */
-static void derive(const struct pod *p, uint64_t subkey, uint8_t *out, size_t size)
+/* Pod 0 takes the random bytes from a key file, so that they stay the same if it restarts. */
+static bool cluster_id_draw(struct pod *p, uint8_t out[CLUSTER_ID_BYTES])
 {
-    static_assert(sizeof p->admin.secret_key == crypto_kdf_KEYBYTES);
-    (void)crypto_kdf_derive_from_key(out, size, subkey, "kvd-pods", p->admin.secret_key);
+    struct path path = path_in(p->config->node_data, "cluster-id.seed");
+    struct channel_identity seed;
+    if (keys_load(path.text, &seed, p->why, sizeof p->why) != KV_OK) {
+        uint8_t secret[CHANNEL_KEY_BYTES];
+        randombytes_buf(secret, sizeof secret);
+        channel_identity_make(&seed, secret);
+        (void)unlink(path.text);
+        if (keys_make(path.text, secret, p->why, sizeof p->why) != KV_OK) return false;
+    }
+    memcpy(out, seed.public_key, CLUSTER_ID_BYTES);
+    return true;
 }
 
-static bool found(struct pod *p)
+static bool cluster_id_ask(struct pod *p, uint8_t out[CLUSTER_ID_BYTES])
+{
+    char host[CONFIG_TEXT_BYTES];
+    struct contact first;
+    host_of(p, 0, host);
+    if (!contact_open(p, host, &first)) return refuse(p, "%s begins a new cluster, and does not answer yet", host);
+    bool is_founding = first.map->nodes_version == 0;
+    memcpy(out, first.map->cluster.data, CLUSTER_ID_BYTES);
+    kv_close(first.kv);
+    return is_founding || refuse(p, "%s has a cluster already", host);
+}
+
+/* The id is random, because two sites may share admin.key. Its last byte is the number of founders, so that pods which
+ * differ in that number refuse each other. */
+static bool cluster_id_choose(struct pod *p, uint8_t out[CLUSTER_ID_BYTES])
+{
+    if (!(p->name.ordinal == 0 ? cluster_id_draw(p, out) : cluster_id_ask(p, out))) return false;
+    out[CLUSTER_ID_BYTES - 1] = (uint8_t)p->count;
+    return true;
+}
+
+static bool found(struct pod *p, const uint8_t cluster[CLUSTER_ID_BYTES])
 {
     struct config *c = p->config;
-    uint8_t cluster[16], secret[CHANNEL_KEY_BYTES];
+    uint8_t secret[CHANNEL_KEY_BYTES];
     bool is_good = true;
     assert(p->name.ordinal < p->count);
-    derive(p, (uint64_t)(p->count - POD_COUNT_MIN) << 32, cluster, sizeof cluster);
-    (void)sodium_bin2hex(c->cluster_id, sizeof c->cluster_id, cluster, sizeof cluster);
+    static_assert(sizeof p->admin.secret_key == crypto_kdf_KEYBYTES);
+    (void)sodium_bin2hex(c->cluster_id, sizeof c->cluster_id, cluster, CLUSTER_ID_BYTES);
     c->node_id = p->name.ordinal + 1;
     c->node_count = p->count;
     c->bootstrap = true;
@@ -187,7 +227,7 @@ static bool found(struct pod *p)
                                   .resp = (uint16_t)c->resp_port,
                                   .resp_cluster = (uint16_t)c->resp_cluster_port};
         host_of(p, id - 1, host);
-        derive(p, id, secret, sizeof secret);
+        (void)crypto_kdf_derive_from_key(secret, sizeof secret, id, "kvd-pods", p->admin.secret_key);
         channel_identity_make(&identity, secret);
         memcpy(n->key, identity.public_key, sizeof n->key);
         sodium_memzero(&identity, sizeof identity);
@@ -308,20 +348,23 @@ static bool place(struct pod *p)
     if (!set_aside_if_removed(p) || !data_prepare(p)) return false;
     if (data_has(p, "membership")) return true;
     /* A joiner stores the membership first. So a store without it is that of a founder that did not finish. */
-    bool was_founding = data_has(p, "identity");
+    bool was_founding = data_has(p, "identity"), is_in_set = p->name.ordinal < p->count;
     for (uint32_t round = 0;; round++) {
         struct contact contact;
-        bool has_cluster = contact_find(p, KV_NODES_MAX, &contact);
-        if (has_cluster) {
+        uint8_t cluster[CLUSTER_ID_BYTES];
+        if (contact_find(p, KV_NODES_MAX, &contact)) {
+            memcpy(cluster, contact.map->cluster.data, sizeof cluster);
             bool has_token = join_through(p, &contact);
             kv_close(contact.kv);
-            if (has_token)
-                return !was_founding || (set_aside(p, "unfounded", (uint64_t)time(nullptr)) && data_prepare(p));
+            if (has_token && was_founding) return set_aside(p, "unfounded", (uint64_t)time(nullptr)) && data_prepare(p);
+            if (has_token) return true;
+            if (is_in_set && was_founding) return found(p, cluster); /* The cluster may need it for a majority. */
+        } else if (is_in_set && (was_founding || resolves(p->permit))) {
+            if (cluster_id_choose(p, cluster)) return found(p, cluster);
         } else {
             (void)refuse(p, "this pod is empty, reaches no cluster, and may not found one; if all volumes are lost, "
                             "see docs/guide/kubernetes.md");
         }
-        if (p->name.ordinal < p->count && (was_founding || (!has_cluster && resolves(p->permit)))) return found(p);
         if (round % ROUNDS_PER_LOG_LINE == 0) JOURNAL(p->journal, main, WARN, "pod-waiting", "why=\"%s\"", p->why);
         (void)sleep(PAUSE_S);
     }

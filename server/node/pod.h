@@ -17,7 +17,7 @@
  *     pod's name, if there is one.
  * (3) Otherwise the pods found a cluster by cluster/bootstrap.h, but only while the permit resolves. Every pod of the
  *     set is a founder, and must agree. So one pod that has data, or that does not answer, prevents the founding.
- *     The pods derive the cluster's id and each other's keys from admin.key.
+ *     The pods derive each other's keys from admin.key, and get the cluster's id from pod 0.
  * (4) Any other empty pod waits, since an empty volume cannot tell a new cluster from a lost one.
  * (5) A founder that another pod refuses exits, and decides again when Kubernetes restarts it. The number of pods may
  *     have changed, or the other pod may belong to a cluster. To join that, the founder renames its directory. */

@@ -20,8 +20,9 @@ start() { # ORDINAL..
         started="$started $!"
     done
 }
-stop() { for pod; do kill -9 "$(cat "$T/$pod.pid")" && wait "$(cat "$T/$pod.pid")"; done 2>/dev/null; }
+stop() { for pod; do kill -9 "$(cat "$T/$pod.pid")"; wait "$(cat "$T/$pod.pid")"; done 2>/dev/null; }
 at() { pod=$1 && shift && "$B/kvctl" --addr "kvd-$pod.nodes:7401" --key "$T/pod/admin.key" "$@"; }
+cluster_id() { at 0 node add | grep -o -m 1 'kvd2-[0-9a-f]*'; } # from a join token
 logs() { grep -q "$2" "$T/$1.log"; } # ORDINAL PATTERN
 
 start 0 1 2 3
@@ -34,6 +35,7 @@ until_ok 20 logs 3 pod-was-removed || die "a removed pod that reaches no other s
 start 0 1 2
 at 3 ready --timeout 30s || die "the removed pod does not join again"
 expect "the cluster has its data" 1 "$(at 3 get kept -o raw)"
+first_id=$(cluster_id)
 
 # The permit still resolves, as it does after a second helm install.
 stop 0 1 2 3
@@ -42,7 +44,7 @@ start 0 1
 until_ok 20 logs 0 link-up && until_ok 20 logs 1 link-up || die "the empty pods do not meet"
 at 0 put second 1 --timeout 5s 2>/dev/null && die "two empty pods found a second cluster"
 start 2
-until_ok 20 logs 0 bootstrap-ignored && until_ok 20 logs 1 bootstrap-ignored || die "pod 2 does not stop the founding"
+until_ok 20 logs 0 pod-starts-over && until_ok 20 logs 1 pod-starts-over || die "pod 2 does not stop the founding"
 echo "ok: empty pods found no cluster beside one with data"
 
 # Five pods found the cluster together. Three of them then lose their volumes, while the other two are down or run.
@@ -57,7 +59,7 @@ start 0 1 2
 for pod in 0 1 2; do until_ok 30 logs $pod link-up || die "the empty pods do not meet"; done
 at 0 put second 1 --timeout 5s 2>/dev/null && die "three empty pods of five found a second cluster"
 start 3 4
-for pod in 0 1 2; do until_ok 30 logs $pod bootstrap-ignored || die "the pods with data do not stop the founding"; done
+for pod in 0 1 2; do until_ok 30 logs $pod pod-starts-over || die "the pods with data do not stop the founding"; done
 echo "ok: no cluster is founded until every pod has answered"
 
 # Restarts the pods that have ended, as a kubelet does, and asks the first one whether the cluster is ready.
@@ -68,10 +70,18 @@ is_ready_after_restarts() { # ORDINAL..
     at "$1" ready --timeout 1s
 }
 
-# The number of pods changes while two of them wait for the third.
+# A standby may have the primary's admin.key and its number of pods.
 stop 0 1 2 3 4
 rm -r "$T"/volume-?
 echo 3 >"$T/pod/pods"
+start 0 1 2
+at 0 ready --timeout 30s && second_id=$(cluster_id) && [ -n "$second_id" ] || die "no second cluster"
+[ "$second_id" != "$first_id" ] || die "two clusters have the id $first_id"
+echo "ok: each cluster has an id of its own"
+
+# The number of pods changes while two of them wait for the third.
+stop 0 1 2
+rm -r "$T"/volume-?
 start 0 1
 until_ok 20 logs 0 link-up && until_ok 20 logs 1 link-up || die "the empty pods do not meet"
 echo 4 >"$T/pod/pods"
