@@ -89,7 +89,8 @@ static void tune_without_moves(void *, struct config *c)
     c->coordinator_enabled = false;
 }
 
-/* Partition 0 has five replicas, so its leader chooses the keyspace's nodes. With five nodes, one machine has only one. */
+/* Partition 0 has five replicas, so its leader chooses the keyspace's nodes.
+ * With five nodes, one machine has only one. */
 START_TEST(a_new_keyspace_begins_on_different_machines)
 {
     for (uint32_t nodes = 5; nodes <= 6; nodes++) {
