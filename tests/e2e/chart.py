@@ -14,6 +14,7 @@ import yaml
 home, programs, helm = Path(sys.argv[1]), sys.argv[2], sys.argv[3]
 EVERYTHING = {"archiver": {"destination": "s3://backups/kvd"}, "metrics": {"podMonitor": True},
               "networkPolicy": {"enabled": True}, "tls": {"secretName": "certificate"}}
+CONTROLLER_PODS = ("Deployment/kvd-controller", "Job/kvd-wait")
 
 
 def template(values, release="kvd", namespace="shop", chart="tools/chart"):
@@ -75,8 +76,8 @@ def test_defaults():
     for key, pod in pods(objects).items():
         resources = pod["spec"]["containers"][0]["resources"]
         assert set(resources["requests"]) == {"cpu", "memory"} and "memory" in resources["limits"], key
-        assert pod["spec"]["automountServiceAccountToken"] == (key == "Job/kvd-update"), key
-    assert "kvd-admin" not in json.dumps(objects["Job/kvd-update"])
+        assert pod["spec"]["automountServiceAccountToken"] == (key in CONTROLLER_PODS), key
+    assert "kvd-admin" not in json.dumps([objects[key] for key in CONTROLLER_PODS])
 
 
 def test_fields_that_kubernetes_never_lets_change():
@@ -117,7 +118,7 @@ def test_missing_values():
     defaults = yaml.safe_load(Path("tools/chart/values.yaml").read_text())
     required = json.loads(Path("tools/chart/values.schema.json").read_text())["required"]
     objects = render({key: None for key in defaults if key not in required})
-    assert "Role/kvd-update" in objects
+    assert "Role/kvd-controller" in objects
     assert all(pod["spec"]["securityContext"]["fsGroup"] == 7400 for pod in pods(objects).values())
 
 
@@ -141,12 +142,12 @@ def test_usual_values():
         assert "runAsUser" not in spec["securityContext"] and spec["securityContext"]["fsGroup"] == 5, key
         assert not spec["containers"][0]["securityContext"]["readOnlyRootFilesystem"], key
         assert "nodeAffinity" in spec["affinity"] and ("podAntiAffinity" in spec["affinity"]) == key.startswith("Sta")
-    for key in ("StatefulSet/kvd", "Deployment/kvd-archiver", "Job/kvd-update"):
+    for key in ("StatefulSet/kvd", "Deployment/kvd-archiver", *CONTROLLER_PODS):
         spec = pods(objects)[key]["spec"]
         (container,) = spec["containers"]
         assert [items[-1]["name"] for items in (spec["volumes"], container["volumeMounts"], container["env"])] == [
             "keys", "keys", "TZ"], key
-        assert spec["serviceAccountName"] == ("kvd-update" if key.startswith("Job") else "store")
+        assert spec["serviceAccountName"] == ("kvd-controller" if key in CONTROLLER_PODS else "store")
     nodes = pods(objects)["StatefulSet/kvd"]
     assert nodes["metadata"]["annotations"]["scrape"] == "true"
     assert [term["topologyKey"] for term in nodes["spec"]["affinity"]["podAntiAffinity"][required]] == [

@@ -2,7 +2,7 @@
 
 Each pod gets a network namespace with a new address. Its container runs the pod's own command as process 1, with its
 user, environment, volumes and a read-only root. An image is a directory of programs.
-Probes and the preStop hook run as the pod describes them.
+Probes and the preStop hook run as the pod describes them. nftables enforces the ingress rules of a NetworkPolicy.
 """
 import base64
 import http.client
@@ -73,6 +73,7 @@ class Pod(threading.Thread):
         self.deleted = threading.Event()
         self.reported = None
         self.restarts = 0
+        self.ingress_rules = []
         self.is_held = False  # True: the container stays down once it has ended.
 
     def field(self, reference):
@@ -132,6 +133,22 @@ class Pod(threading.Thread):
             "KUBERNETES_SERVICE_HOST": "10.77.0.1", "KUBERNETES_SERVICE_PORT": str(self.api.port)}
         for variable in self.container["env"]:
             self.environment[variable["name"]] = variable.get("value") or self.field(variable["valueFrom"]["fieldRef"])
+
+    def filter_ingress(self, policies, pods):
+        """Admits what the policies that select this pod allow, and its own machine. Peers must be podSelectors."""
+        def selects(selector, pod):
+            return selector.get("matchLabels", {}).items() <= pod.pod["metadata"]["labels"].items()
+        ports = {port["name"]: port["containerPort"] for port in self.container.get("ports", [])}
+        own = [policy["spec"] for policy in policies if selects(policy["spec"]["podSelector"], self)]
+        rules = [f"ip saddr {pod.address} tcp dport {ports[port['port']]} accept"
+                 for spec in own for rule in spec["ingress"] for port in rule["ports"] for pod in pods
+                 if any(selects(peer["podSelector"], pod) for peer in rule["from"])]
+        rules += ["iif lo accept", "ip saddr 10.77.0.1 accept", "tcp flags == syn drop"] if own else []
+        if rules != self.ingress_rules:
+            self.ingress_rules = rules
+            subprocess.run(self.network + ["nft", "-f", "-"], text=True, check=False, input=(
+                "flush ruleset\ntable ip pod {\nchain input {\ntype filter hook input priority 0\n"
+                + "\n".join(rules) + "\n}\n}\n"))
 
     def execute(self, command, output=None):
         security = self.pod["spec"]["securityContext"]
@@ -297,5 +314,10 @@ class Kubelet(threading.Thread):
                     self.pods[uid].start()
                 if uid in self.pods and "deletionTimestamp" in pod["metadata"]:
                     self.pods[uid].deleted.set()
+            policies = self.api.get("/apis/networking.k8s.io/v1/namespaces/shop/networkpolicies")["items"]
+            present = [pod for pod in self.pods.values() if not pod.deleted.is_set() or pod.is_alive()]
+            for pod in present:
+                if pod.reported and pod.reported[0] == "Running":
+                    pod.filter_ingress(policies, present)
             self.publish_names()
             time.sleep(0.5)

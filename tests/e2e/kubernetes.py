@@ -2,9 +2,10 @@
 
 usage: kubernetes.py DIRECTORY PROGRAMS API_PORT PART..
 
-guide    runs the commands of the guide as they are written
-life     takes a release through updates, mistakes and losses while a client writes
-release  upgrades from the chart and programs of the last release, and rolls back
+guide     runs the commands of the guide as they are written
+life      takes a release through updates, mistakes and losses while a client writes
+rendered  applies what helm template prints, loses all volumes, and takes over with a standby
+release   upgrades from the chart and programs of the last release, and rolls back
 """
 import base64
 import json
@@ -29,7 +30,6 @@ from kubelet import CORE, DOMAIN, Api, Kubelet
 
 home, programs = Path(sys.argv[1]), sys.argv[2]
 api = Api(int(sys.argv[3]), home / "tls.crt")
-values = {"config": {"cluster.partitions": int(os.environ["FIRST_PARTITIONS"]), "coordinator.settle": "500ms"}}
 began = time.monotonic()
 client_tls = {}  # Clients move to TLS once all pods have it.
 
@@ -96,7 +96,7 @@ def is_settled(count):
     group = api.get("/apis/apps/v1/namespaces/shop/statefulsets/kvd")
     status = group["status"]
     counts = {status.get(field) for field in ("replicas", "readyReplicas", "updatedReplicas")}
-    is_current = status["observedGeneration"] == group["metadata"]["generation"]
+    is_current = status.get("observedGeneration") == group["metadata"]["generation"]
     if not is_current or counts != {count} or len(kubelet.ready_hosts) != count:
         return False
     # The controllers' counts lag behind a pod that has just been replaced, and so does its name's address.
@@ -174,6 +174,36 @@ def evict(name):
                {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}})[0]
 
 
+def create_claim(name):
+    api.create(f"{CORE}/persistentvolumeclaims", {"metadata": {"name": name}, "spec": {
+        "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}})
+
+
+def await_log(component, text):
+    """Waits until the newest pod of a Deployment or Job has logged the text."""
+    def has_logged():
+        logs = [pod.log for pod in list(kubelet.pods.values())
+                if pod.pod_name.startswith(f"kvd-{component}-") and not pod.deleted.is_set()]
+        return logs and logs[-1].exists() and text in logs[-1].read_text()
+    until(f"the {component} says: {text}", has_logged)
+
+
+def await_archived():
+    """Waits for a chunk that is newer than all writes so far, and returns the archive's directory."""
+    archive, later = kubelet.claim_directory("archive") / "kvd", time.time() + 5
+    until("a chunk after the last write", lambda: attempt("find", archive, "-newermt", f"@{later}").stdout)
+    return archive
+
+
+def assert_stays_down():
+    """The controller has started anew, and may take its run for the first one."""
+    await_log("controller", "waiting for kvd-")
+    for pod in nodes():
+        pod.log.write_text("")
+    until("the pods still wait", lambda: all("may not found" in pod.log.read_text() for pod in nodes()))
+    assert not kubelet.ready_hosts and not any(" serving " in pod.log.read_text() for pod in nodes())
+
+
 def install():
     helm("install", "--wait")
     save_admin_key()
@@ -189,8 +219,7 @@ def install():
 def update():
     """The update also turns on TLS, the archiver and the PodMonitor, and changes the users."""
     run("kubectl", "create", "secret", "tls", "certificate", "--cert", home / "tls.crt", "--key", home / "tls.key")
-    api.create(f"{CORE}/persistentvolumeclaims", {"metadata": {"name": "archive"}, "spec": {
-        "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}})
+    create_claim("archive")
     api.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", {
         "metadata": {"name": "podmonitors.monitoring.coreos.com"},
         "spec": {"group": "monitoring.coreos.com", "scope": "Namespaced",
@@ -226,7 +255,7 @@ def fail_to_update(*options):
         upgrade = helm("upgrade", *options, runner=lambda *words: subprocess.Popen(words, stderr=output))
 
     def waits():
-        jobs = [pod for uid, pod in list(kubelet.pods.items()) if uid not in earlier and "-update-" in pod.pod_name]
+        jobs = [pod for uid, pod in list(kubelet.pods.items()) if uid not in earlier and "-wait-" in pod.pod_name]
         return any(pod.log.exists() and "waiting for kvd-" in pod.log.read_text() for pod in jobs)
     until("the update waits or fails", lambda: upgrade.poll() is not None or waits(), 300)
     time.sleep(15)  # A second eviction would come within this time.
@@ -307,8 +336,7 @@ def uninstall():
 def lose_everything():
     load.is_over = True
     load.join()
-    archive, later = kubelet.claim_directory("archive") / "kvd", time.time() + 5
-    until("a chunk after the last write", lambda: attempt("find", archive, "-newermt", f"@{later}").stdout)
+    archive = await_archived()
     delete_pods(0, 1, 2)
     settle(3)
     load.check_keys()
@@ -319,17 +347,19 @@ def lose_everything():
         for ordinal in lost:
             logs[ordinal].write_text("")
         until("the pods say why they wait", lambda: all("pod-waiting" in logs[i].read_text() for i in lost))
-    assert attempt("helm", "rollback", "kvd", "1", "--timeout", "15s").returncode != 0
-    assert not kubelet.ready_hosts and not any(" serving " in log.read_text() for log in logs)
-    passed("a cluster without its volumes stays down")
+    run("helm", "rollback", "kvd", "1", "--no-hooks")
+    run("kubectl", "rollout", "status", "deployment", "kvd-controller")
+    assert_stays_down()
+    passed("a cluster without its volumes stays down, also after a rollback to its first revision")
     del values["archiver"]
-    run("kubectl", "delete", "deployment", "kvd-archiver")  # Helm now knows only the objects of revision 1.
     uninstall()
-    rendered = helm("install", "--dry-run=server")
-    assert "data-kvd-3 data-kvd-4" in rendered and "name: kvd-bootstrap" not in rendered, rendered
+    helm("install", "--no-hooks")
+    await_log("controller", "while these claims exist: data-kvd-3, data-kvd-4")
+    assert_stays_down()
     passed("no cluster is founded beside the volumes of later pods")
     run("kubectl", "delete", "pvc", "data-kvd-3", "data-kvd-4")
-    helm("install")
+    until("a new cluster", lambda: is_settled(3))
+    helm("upgrade")
     settle(3)
     kvctl("backup", "restore", archive, "--timeout", "1m")
     load.check_keys()
@@ -354,6 +384,65 @@ def life():
     client_tls.clear()
 
 
+def reaches_redis(app):
+    """Runs a client in a pod with that label."""
+    spec = json.loads(run("kubectl", "get", "job", "kvd-users", "-o", "json"))["spec"]["template"]["spec"]
+    spec["containers"][0].update(command=["timeout", "15", "redis-cli"], args=["-h", host(0), "-p", "7400", "ping"])
+    api.create(f"{CORE}/pods", {"metadata": {"name": app, "labels": {"app": app}}, "spec": spec})
+    until("the client ends", lambda: api.get(f"{CORE}/pods/{app}")["status"]["phase"] in ("Succeeded", "Failed"))
+    api("DELETE", f"{CORE}/pods/{app}")
+    return "NOAUTH" in kubelet.latest(app).log.read_text()
+
+
+def rendered():
+    """Stands in for a tool such as Argo CD, which takes every run for a first install."""
+    (home / "admin.key").unlink(missing_ok=True)
+    run(f"{programs}/kvd", "--make-key", home / "admin.key")
+    run("kubectl", "create", "secret", "generic", "kvd-admin", "--from-file", home / "admin.key")
+    run("kubectl", "create", "secret", "generic", "kvd", "--from-literal", "password-app=first-secret",
+        "--from-literal", "password-monitor=second-secret")
+    create_claim("archive")
+    values.update(existingSecret="kvd", existingAdminSecret="kvd-admin",
+                  networkPolicy={"enabled": True, "clients": [{"podSelector": {"matchLabels": {"app": "shop"}}}]},
+                  archiver={"destination": "/var/lib/kvd-archive/kvd", "claimName": "archive"})
+    objects, hook = home / "objects.yaml", home / "hook.yaml"
+    objects.write_text(helm("template", "--no-hooks", "--kube-version", "1.34.0"))
+    run("kubectl", "apply", "-f", objects)
+    settle(3)
+    hook.write_text(helm("template", "--show-only", "templates/users.yaml", "--kube-version", "1.34.0"))
+    run("kubectl", "apply", "-f", hook)
+    run("kubectl", "wait", "--for=condition=complete", "job/kvd-users", "--timeout", "2m")
+    assert connect(host(0)).set("greeting", "hello")
+    await_log("controller", "the cluster serves")
+    await_log("archiver", "archiving to")
+    await_archived()
+    assert reaches_redis("shop") and not reaches_redis("stranger")
+    passed("the NetworkPolicy admits the release's pods and the listed clients, and no others")
+
+    delete_pods(0, 1, 2, with_volumes=True)
+    run("kubectl", "replace", "-f", objects)
+    run("kubectl", "delete", "pod", "-l", "app.kubernetes.io/component=controller")
+    assert_stays_down()
+    passed("under a tool that only renders the chart, a cluster without its volumes stays down")
+
+    # The standby has the primary's Secrets and the names of its pods, as it may in another Kubernetes cluster.
+    run("kubectl", "delete", "-f", objects, "-f", hook, "--cascade=foreground")
+    run("kubectl", "delete", "pvc", "-l", "app.kubernetes.io/instance=kvd")
+    values["archiver"]["standby"] = True
+    helm("install")
+    await_log("archiver", "the standby holds")
+    assert connect(host(1)).get("greeting") == b"hello"
+    assert "READONLY" in attempt("redis-cli", "-h", host(0), "-p", 7400, "--user", "app", "--pass", "first-secret",
+                                 "set", "greeting", "bye").stdout
+    (promotion,) = blocks("docs/reference/helm-chart.md", "sh")["A standby"]
+    for command in promotion.replace("s3://backups/kvd", values["archiver"]["destination"]).splitlines():
+        type_in(command)
+    await_log("archiver", "archiving to")
+    client = connect(host(2))
+    assert client.set("farewell", "bye") and client.get("greeting") == b"hello"
+    passed("a standby follows the archive, is promoted, and continues the archive")
+
+
 def blocks(page, language):
     """Returns the page's blocks of code by the heading above them."""
     sections = re.split(r"^#+ (.*)\n", Path(page).read_text(), flags=re.M)
@@ -364,7 +453,9 @@ def blocks(page, language):
 def type_in(command):
     """Runs a command of the manual in a shell. kubectl exec needs a real kubelet, so the stand-in runs that."""
     if match := re.fullmatch(r"kubectl exec (\S+) -- (.*)", command):
-        process = kubelet.latest(match[1]).execute(shlex.split(match[2]), subprocess.PIPE)
+        prefix = match[1].removeprefix("deployment/")
+        pod = [pod for pod in list(kubelet.pods.values()) if pod.pod_name.startswith(prefix)][-1]
+        process = pod.execute(shlex.split(match[2]), subprocess.PIPE)
         output = process.communicate()[0].decode()
         assert process.returncode == 0, (command, output)
         return output
@@ -394,12 +485,16 @@ def guide():
     assert "shop" in users and "app" not in users, users
     passed("the guide's values and scaling")
 
+    upgrade, restart = commands.pop("Update")
     before = nodes()
-    for command in commands.pop("Update"):
-        type_in(command)
+    type_in(upgrade)
     assert all(pod.hook_code == 0 for pod in before)
     settle(3)
-    passed("the guide's update")
+    before = nodes()
+    type_in(restart)
+    until("three new pods", lambda: not set(before) & set(nodes()), 300)
+    settle(3)
+    passed("the guide's update and restart")
 
     before = nodes()
     for command in commands.pop("Grow the volumes"):
@@ -469,12 +564,13 @@ kubelet = Kubelet(api, home, {f"{registry}kvd:{new_version}": programs for regis
 kubelet.start()
 try:
     for part in sys.argv[4:]:
+        values = {"config": {"cluster.partitions": int(os.environ["FIRST_PARTITIONS"]), "coordinator.settle": "500ms"}}
         if part == "release":  # Its Jobs request no resources.
             run("kubectl", "delete", "quota", "--all")
         else:
             api.create(f"{CORE}/resourcequotas", {"metadata": {"name": "shop"}, "spec": {
                 "hard": {"requests.cpu": "20", "requests.memory": "40Gi", "limits.memory": "40Gi"}}})
-        {"guide": guide, "life": life, "release": release}[part]()
+        {"guide": guide, "life": life, "rendered": rendered, "release": release}[part]()
         clear()
 except BaseException:
     print(attempt("kubectl", "get", "pods,pvc,jobs").stdout[-4000:])

@@ -1,6 +1,6 @@
 #!/bin/sh
 # The Helm chart on a real API server, scheduler and controllers, all in a private network. kubelet.py runs the pods.
-# PARTS chooses among guide, life and release, which kubernetes.py describes.
+# PARTS chooses among guide, life, rendered and release, which kubernetes.py describes.
 # test: soak no-sanitizer alone seconds=2400
 . "$(dirname "$0")/lib_namespace.sh"
 . "$(dirname "$0")/lib.sh"
@@ -42,4 +42,5 @@ daemon kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false -
 daemon kube-scheduler --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0
 
 # shellcheck disable=SC2086 # a list
-/usr/bin/python3 -B -u tests/e2e/kubernetes.py "$T" "$(realpath "$B")" "$P" ${PARTS:-guide life release} || die "the chart"
+/usr/bin/python3 -B -u tests/e2e/kubernetes.py "$T" "$(realpath "$B")" "$P" ${PARTS:-guide life rendered release} ||
+    die "the chart"

@@ -53,12 +53,12 @@ serviceAccount:
   name: ""                 # empty: the objects' name, or `default` if create is false
   annotations: {}
 rbac:
-  create: true             # the Role that lets the Job NAME-update evict the nodes' pods
+  create: true             # the Role of the service account NAME-controller
 networkPolicy:
   enabled: false
   clients: []              # the peers that may connect; empty: all pods of the namespace
 
-# These go to the nodes, the archiver, and the Job that checks the nodes' settings.
+# These go to the nodes, the archiver, and the pods that check the nodes' settings.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
@@ -78,7 +78,7 @@ archiver:
     requests: {cpu: 100m, memory: 256Mi}
     limits: {cpu: 2, memory: 2Gi}
 
-jobs:
+jobs:                      # for the Jobs and the controller
   podAnnotations: {}
   resources:
     requests: {cpu: 50m, memory: 128Mi}

@@ -60,8 +60,8 @@ metadata:
 {{- end }}
 
 {{/*
-The beginning of every pod template. Takes a dict of root, component, annotations, and optionally account and affinity.
-With fsGroup, a Secret's files belong to root and the group kvd.
+The beginning of every pod template. Takes a dict of root, component and annotations, and optionally affinity, account
+and token, which mounts the account's token. With fsGroup, a Secret's files belong to root and the group kvd.
 */}}
 {{- define "kvd.pod" -}}
 {{- $values := .root.Values }}
@@ -76,7 +76,7 @@ spec:
   {{- range list "serviceAccountName" "serviceAccount" }}
   {{ . }}: {{ $.account | default (include "kvd.serviceAccount" $.root) | quote }}
   {{- end }}
-  automountServiceAccountToken: {{ eq .component "update" }}
+  automountServiceAccountToken: {{ .token | default false }}
   enableServiceLinks: false
   imagePullSecrets: {{ $values.image.pullSecrets | default list | toJson }}
   nodeSelector: {{ include "kvd.texts" (list $values.nodeSelector) }}
@@ -155,17 +155,4 @@ secret:
 {{- end }}
 {{- include "kvd.flatten" (list $config "" .Values.config) }}
 {{- toJson $config }}
-{{- end }}
-
-{{- /* Lists the existing volume claims beyond the pods of this release. They may hold the last copy of an earlier
-       cluster, and no pod would notice them. */}}
-{{- define "kvd.laterClaims" -}}
-{{- $names := list }}
-{{- $prefix := printf "data-%s-" (include "kvd.name" .) }}
-{{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
-{{- if and (hasPrefix $prefix .metadata.name) (ge (trimPrefix $prefix .metadata.name | atoi) (int $.Values.replicas)) }}
-{{- $names = append $names .metadata.name }}
-{{- end }}
-{{- end }}
-{{- join " " $names }}
 {{- end }}

@@ -6,10 +6,9 @@ apiVersion: v1
 kind: ConfigMap
 {{ include "kvd.metadata" (dict "root" . "component" "node") }}
 data:
-  # The update's Job checks this copy. Each node reads the one in its own pod.
-  kvd.yaml: {{ include "kvd.config" . | quote }}
-  update.sh: {{ .Files.Get "update.sh" | quote }}
+  kvd.yaml: {{ include "kvd.config" . | quote }} # Pods of chart 0.5.0 mount this copy until they are replaced.
+  controller.sh: {{ .Files.Get "controller.sh" | quote }}
   users.json: {{ toJson $users | quote }}
   pods: {{ quote .Values.replicas }}
   # The final dot keeps the resolver from trying its search domains.
-  permit: {{ include "kvd.name" . }}-bootstrap.{{ include "kvd.domain" . }}.
+  permit: {{ include "kvd.name" . }}-permit.{{ include "kvd.domain" . }}.

@@ -19,7 +19,7 @@ spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}
   podManagementPolicy: Parallel # No pod is ready without a majority, so the pods must start together.
-  updateStrategy: {type: OnDelete, rollingUpdate: null} # The Job in update.yaml replaces the pods.
+  updateStrategy: {type: OnDelete, rollingUpdate: null} # controller.sh replaces the pods.
   minReadySeconds: 5
   selector: {matchLabels: {{ $labels }}}
   template:

@@ -5,8 +5,7 @@
 {{- /* This hook runs before the chart creates or renames its service account. */}}
 {{- $account := ternary "" "default" (empty (.Values.serviceAccount).create) }}
 # Drains and removes the nodes that the release no longer has. If that fails, Helm leaves the StatefulSet as it is.
-# Any rollback runs it, since a stored revision cannot know the later size. That also stops a rollback to the first
-# revision, with its bootstrap Job, while the cluster is lost.
+# Any rollback runs it, since a stored revision cannot know the later size.
 apiVersion: batch/v1
 kind: Job
 {{ include "kvd.metadata" (dict "root" . "component" "shrink" "suffix" "-shrink" "annotations" $hook) }}
