@@ -24,7 +24,7 @@ struct source {
     uint64_t poll;               /* the number of the last poll; replies to earlier ones are ignored */
     bool is_polled, is_lost;
     uint64_t retry_ns;
-    /* These number the latest barrier that needs this source, the latest before its last poll, and the latest passed. */
+    /* These number the latest barrier that needs it, the latest before its last poll, and the latest passed. */
     uint64_t raised, asked, passed;
 };
 

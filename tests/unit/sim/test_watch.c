@@ -44,6 +44,7 @@ START_TEST(a_watch_writes_nothing)
     for (uint32_t node = 1; node <= 3; node++) ck_assert_uint_eq(watch(node, "a").version.index, c.version.index);
     ck_assert_uint_eq(g->applied, applied);
     ck_assert(runs(2, c, "EXISTS a"));
+    ck_assert(runs(3, c, "DEL b;DBSIZE"));
     run_ms(500);
     ck_assert_uint_eq(store_tally(g->w->store, g->id).bytes, 0);
     finish();

@@ -260,7 +260,13 @@ static const char *const crowd[] = {"MULTI\nINCR #\nINCR x\nINCR y\nINCR z\nEXEC
                                     "DBSIZE\nPING\n",
                                     "INCR #1\nINCR #1\nINCR x\nINCR #2\nINCR #\nPING\n"};
 enum { CROWD_KINDS = sizeof crowd / sizeof crowd[0], CROWD = 3 * CROWD_KINDS };
-static uint32_t crowd_sent[CROWD];
+static uint32_t crowd_sent[CROWD], crowd_aborted[CROWD];
+
+/* A new leader does not know the watched keys that are missing, so EXEC may return nil, and then has no effect. */
+static uint32_t crowd_aborts(uint32_t i)
+{
+    return crowd_aborted[i] + (crowd_sent[i] > 0 && has(&clients[i], "*-1\r\n"));
+}
 
 /* Client i is connected to node i % 3 + 1, and its key is a capital and a digit. */
 static void crowd_key(uint32_t i, char key[3])
@@ -291,6 +297,7 @@ static void crowd_run(uint32_t us, uint32_t absent)
             crowd_key(i, key);
             for (const char *at = crowd[i / 3]; *at != '\0'; at++)
                 strncat(commands, *at == '#' ? key : at, *at == '#' ? 2 : 1);
+            crowd_aborted[i] = crowd_aborts(i);
             say(&clients[i], commands);
             crowd_sent[i]++;
         }
@@ -306,7 +313,7 @@ static void crowd_audit(uint32_t absent, uint32_t paused)
         char key[3], command[32], count[32];
         crowd_key(i, key);
         (void)snprintf(command, sizeof command, "INCRBY %s 0", key);
-        (void)snprintf(count, sizeof count, ":%u\r\n", crowd_sent[i]);
+        (void)snprintf(count, sizeof count, ":%u\r\n", crowd_sent[i] - crowd_aborts(i));
         ck_assert_str_eq(ask(i % 3 + 1 == paused ? paused % 3 + 1 : i % 3 + 1, command), count);
     }
 }
@@ -318,6 +325,7 @@ START_TEST(one_failure_gives_no_error_and_repeats_nothing)
     uint32_t kind = (uint32_t)_i % KINDS, round = (uint32_t)_i / KINDS, victim = round % 3 + 1;
     begin(round % 2 == 1 ? impatient : NULL);
     memset(crowd_sent, 0, sizeof crowd_sent);
+    memset(crowd_aborted, 0, sizeof crowd_aborted);
     for (uint32_t i = 0; i < CROWD; i++) (void)connect_to(i % 3 + 1);
     crowd_run(20000 + round * 1400, 0);
     if (kind == KILL) cluster_crash(cluster, victim, SIM_KILL);
@@ -352,6 +360,7 @@ START_TEST(a_planned_stop_waits_for_no_deadline)
     uint32_t victim = (uint32_t)_i % 3 + 1;
     begin(NULL);
     memset(crowd_sent, 0, sizeof crowd_sent);
+    memset(crowd_aborted, 0, sizeof crowd_aborted);
     for (uint32_t i = 0; i < CROWD; i++) (void)connect_to(i % 3 + 1);
     crowd_run(20000 + (uint32_t)_i * 1400, 0);
     cluster_stop(cluster, victim);
