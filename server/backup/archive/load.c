@@ -1,11 +1,12 @@
 #include "client/wire/resp.h"
 #include "server/backup/archive/archive.h"
 #include "server/commands/bulk/archive_load.h"
+#include "server/commands/exec_command.h"
 #include "server/keys/feed/wakeups.h"
 #include "server/txn/locks/locks.h"
 #include "storage/store/store_iterator.h"
 
-enum { READS_WAIT_MS = 1000 };
+enum { READS_WAIT_MS = 1000, PAGE_ROWS = 2048, PAGE_BYTES = 512 << 10 };
 
 /* Votes guard no key, and a partition under load always has some. */
 static bool has_locks(struct group *g)
@@ -25,6 +26,34 @@ static bool has_rows(struct group *g, struct exec *x)
     return err == KV_OK;
 }
 
+/* Gives the first keys of `range` the version of this entry. True: *next is where to go on. */
+static bool versions_renew(struct applying *a, struct kv_range range, struct kv_key *next)
+{
+    struct store_iterator it;
+    struct store_row row;
+    struct value v;
+    enum kv_err err;
+    store_iterator_open(&it, a->g->w->store, STORE_DATA, range, STORE_ASCENDING);
+    for (uint64_t rows = 0, bytes = 0; (err = store_iterator_next(&it, &row)) == KV_OK; rows++) {
+        if (rows == PAGE_ROWS || bytes >= PAGE_BYTES || !exec_found(a->x, value_read(row.key, row.value, &v))) break;
+        uint8_t *copy = exec_add_change(a->x, STORE_PUT, STORE_DATA, row.key, row.value.size);
+        if (copy == nullptr) break;
+        memcpy(copy, row.value.data, row.value.size);
+        v.version_epoch = descriptor_version_epoch(&a->g->descriptor);
+        v.version_index = a->index;
+        value_header_write(row.key, &v, copy);
+        bytes += row.key.size + row.value.size;
+    }
+    if (err != KV_OK && err != KV_NOT_FOUND) a->x->failed = err;
+    if (err == KV_OK) {
+        assert(row.key.size <= sizeof next->bytes);
+        next->size = (uint16_t)row.key.size;
+        memcpy(next->bytes, row.key.data, row.key.size);
+    }
+    store_iterator_close(&it);
+    return err == KV_OK;
+}
+
 void archive_load(struct applying *a)
 {
     struct group *g = a->g;
@@ -33,7 +62,7 @@ void archive_load(struct applying *a)
     struct kv_key next;
     struct entry e = {.descriptor = d, .command = a->command, .index = a->index, .x = a->x, .reply = &a->reply};
     if (!archive_load_run(&e, has_locks(g), &load)) return;
-    if (load.feed != LOAD_PLAIN && d->feed_ms == 0) {
+    if ((load.task == LOAD_FLUSHES || load.task == LOAD_LISTS) && d->feed_ms == 0) {
         apply_refuse(a, KV_BUSY, "the partition has not heard of the change feed yet");
         return;
     }
@@ -46,8 +75,9 @@ void archive_load(struct applying *a)
     d->version_base = load.version_base;
     apply_store_descriptor(g, d);
     if (hold_is_retired(d->hold)) wakeups_wake(g->w, wakeups_topic_of_feed(g->id));
-    if (load.feed == LOAD_FLUSHES) feed_listing_begin(a);
-    if (load.feed == LOAD_LISTS && feed_listing_add(a, load.range, is_repeated, &next))
+    if (load.task == LOAD_RENEWS && versions_renew(a, load.range, &next)) load.range.to = kv_key_slice(&next);
+    if (load.task == LOAD_FLUSHES) feed_listing_begin(a);
+    if (load.task == LOAD_LISTS && feed_listing_add(a, load.range, is_repeated, &next))
         load.range.to = kv_key_slice(&next);
     exec_seal(a->x);
     if (load.is_of_exchange) resp_put_array(a->x->reply, 2);

@@ -16,14 +16,15 @@
  *                                in `bytes` the epoch of its versions as a u32.
  *   ARCHIVESCAN from to position A page of one partition's rows, of the class `epoch`. Of the reply, `from` is where to
  *                                go on, `bytes` are changes, and `epoch` is 1 if the partition is held.
- *   ARCHIVELOAD from to hold changes [epoch [FLUSH | LIST]]
+ *   ARCHIVELOAD from to hold changes [epoch [RENEW | FLUSH | LIST]]
  *                                Applies the changes from `from` on that lie in the partition, and sets its hold
  *                                (core/archive_hold.h). Replies with the key where it stopped. KV_CONDITION: a higher
  *                                token has come. Deleting a lock row stands for aborting the rows staged under it.
  *                                An element with a u32 as its sub continues the stored row at that offset.
  *                                From feature level 7 on, later versions get at least that epoch. With a token that
- *                                retires, the reply is an array of that key and whether the partition has rows. FLUSH
- *                                and LIST put the partition's keys into its change feed (feed/feed_log.h).
+ *                                retires, the reply is an array of that key and whether the partition has rows. RENEW
+ *                                gives a page of its keys new versions. FLUSH and LIST put its keys into its change
+ *                                feed (feed/feed_log.h).
  *   ARCHIVENOTE key [old new [changes]]
  *                                Sets a note if it is `old`, and replies with what it is then. Empty: there is none.
  *                                The changes come with ARCHIVE_NOTE_STANDBY, and are made only if it is set. */

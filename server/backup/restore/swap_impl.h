@@ -9,7 +9,9 @@
 
 struct sweep {            /* It is forgotten whenever the record's step changes. */
     struct kv_buf ranges; /* struct sweep_range */
-    bool has_begun, is_listing;
+    /* Every phase sets the holds. Only RESTORE_PREPARING has the other passes, and only an undo has the first. */
+    enum sweep_pass : uint8_t { SWEEP_RENEWS, SWEEP_HOLDS, SWEEP_LISTS } pass;
+    bool has_begun;         /* The ranges are those of this pass. */
     uint64_t pages;         /* that have been listed */
     uint64_t progressed_ns; /* when a request last succeeded */
     bool is_refused;        /* A request can never succeed. */

@@ -10,7 +10,8 @@
 #include "server/cluster/map.h"
 
 /* A *sweep* gives every partition of the swapped CP keyspaces the hold of the record's phase. It asks the partitions at
- * the same time, so a swap takes no longer for a larger keyspace.
+ * the same time, so a keyspace refuses commands no longer for being larger. The keys that an undo brings back have
+ * older versions than those that it replaces, so they get new ones first, while the targets still serve.
  *
  * (1) Every request carries the record's step in its fencing token, so a late one cannot undo a later step.
  * (2) A request may be repeated. Each page of a listing has a token of its own, by which a partition knows a repeat. */
@@ -72,10 +73,12 @@ static uint32_t highest_version_epoch(const struct worker *w, uint32_t keyspace)
 
 static void ranges_make(struct swap *s, const struct restore_record *r)
 {
+    bool renews = r->phase == RESTORE_PREPARING && r->undoes != 0;
+    if (s->sweep.pass == SWEEP_RENEWS && !renews) s->sweep.pass = SWEEP_HOLDS;
     kv_buf_free(&s->sweep.ranges);
     for (uint32_t i = 0; i < r->part_count; i++) {
         const struct kv_keyspace *k = swept(s, r, &r->parts[i]);
-        if (k == nullptr || k->mode != KV_MODE_CP || (s->sweep.is_listing && k->feed_ms == 0)) continue;
+        if (k == nullptr || k->mode != KV_MODE_CP || (s->sweep.pass == SWEEP_LISTS && k->feed_ms == 0)) continue;
         struct sweep_range range = {.part = i, .has_feed = k->feed_ms != 0, .may_skip = r->phase == RESTORE_OPENING};
         struct kv_key end;
         range.version_epoch = highest_version_epoch(s->w, r->parts[i].target) + HOLD_EPOCHS_AHEAD;
@@ -118,7 +121,7 @@ static void answered(struct request *request, const struct kv_reply *reply)
     bool is_refused = err == KV_CONDITION || err == KV_CURSOR_EXPIRED || err == KV_BAD_ARGUMENT;
     range->is_open = false;
     if (err == KV_OK && reply_parse(reply->value, &range->from, &sweep->has_rows[range->part])) {
-        sweep->pages += sweep->is_listing;
+        sweep->pages += sweep->pass == SWEEP_LISTS;
         sweep->progressed_ns = now_ns;
     } else if (range->may_skip &&
                (is_refused || keyspaces_is_gone(s->w, kv_key_keyspace(kv_key_slice(&range->from))))) {
@@ -135,8 +138,9 @@ static void answered(struct request *request, const struct kv_reply *reply)
 
 static void range_send(struct swap *s, const struct restore_record *r, size_t index)
 {
+    static const char *const tasks[] = {[SWEEP_RENEWS] = "RENEW", [SWEEP_HOLDS] = "FLUSH", [SWEEP_LISTS] = "LIST"};
     struct sweep_range *range = range_at(&s->sweep, index);
-    uint64_t round = (r->step % STEPS << PAGE_BITS) + s->sweep.is_listing + s->sweep.pages; /* (1), (2) */
+    uint64_t round = (r->step % STEPS << PAGE_BITS) + s->sweep.pass + s->sweep.pages; /* (1), (2) */
     uint64_t token = r->token + HOLD_ROUND_OF_SWAP + HOLD_ROUND_RETIRES + round;
     uint64_t hold = token * HOLD_STATES + (r->phase == RESTORE_OPENING ? HOLD_RELEASED : HOLD_READABLE);
     char digits[2][21];
@@ -145,9 +149,9 @@ static void range_send(struct swap *s, const struct restore_record *r, size_t in
                                     kv_slice(digits[0], kv_format_i64((int64_t)hold, digits[0])),
                                     kv_str(""),
                                     kv_slice(digits[1], kv_format_i64(range->version_epoch, digits[1])),
-                                    kv_str(s->sweep.is_listing ? "LIST" : "FLUSH")};
+                                    kv_str(tasks[s->sweep.pass])};
     struct kv_request body = {.op = KV_OP_ARCHIVELOAD, .args = args};
-    body.arg_count = r->phase == RESTORE_PREPARING ? 5U + range->has_feed : 4;
+    body.arg_count = r->phase == RESTORE_PREPARING ? 5U + (range->has_feed || s->sweep.pass == SWEEP_RENEWS) : 4;
     range->is_open = true;
     if (!swap_send(s, body, answered, (uint64_t)s->sweeps << 32 | index)) range->is_open = false;
 }
@@ -157,20 +161,21 @@ bool sweep_advance(struct swap *s, const struct restore_record *r)
 {
     struct sweep *sweep = &s->sweep;
     if (!sweep->has_begun) ranges_make(s, r);
-    uint32_t open = 0, window = sweep->is_listing ? 1 : WINDOW;
+    bool is_listing = sweep->pass == SWEEP_LISTS;
+    uint32_t open = 0, window = is_listing ? 1 : WINDOW;
     bool has_rest = !sweep->has_begun;
     const struct sweep_range *range;
     for (size_t i = 0; (range = range_at(sweep, i)) != nullptr; i++) open += range->is_open;
     for (size_t i = 0; sweep->has_begun && (range = range_at(sweep, i)) != nullptr; i++) {
-        bool may_go = open < window && !(sweep->is_listing && has_rest);
+        bool may_go = open < window && !(is_listing && has_rest);
         if (may_go && !is_done(range) && !range->is_open && range->due_ns <= env_now_ns(s->w->env)) {
             range_send(s, r, i);
             open += range->is_open;
         }
         has_rest |= !is_done(range);
     }
-    if (has_rest || r->phase != RESTORE_PREPARING || sweep->is_listing) return !has_rest;
-    sweep->is_listing = true;
+    if (has_rest || r->phase != RESTORE_PREPARING || is_listing) return !has_rest;
+    sweep->pass++;
     sweep->has_begun = false;
     return sweep_advance(s, r);
 }

@@ -153,9 +153,10 @@ static bool arguments_parse(const struct entry *e, struct archive_load *out, uin
     uint32_t count = e->command->arg_count;
     if (count < 4 || (count > 4 && !(entry_has(e->x, ENTRY_VERSION_BASES) && kv_parse_u64(args[4], epoch))))
         return false;
-    if (count == 6) out->feed = exec_word(args[5], "LIST") ? LOAD_LISTS : LOAD_FLUSHES;
+    if (count == 6)
+        out->task = exec_word(args[5], "RENEW") ? LOAD_RENEWS : exec_word(args[5], "LIST") ? LOAD_LISTS : LOAD_FLUSHES;
     return kv_parse_u64(args[2], &out->hold) && args[0].size <= KV_KEY_BYTES_MAX &&
-           kv_slice_cmp(args[0], args[1]) < 0 && (out->feed == LOAD_PLAIN || hold_is_retired(out->hold));
+           kv_slice_cmp(args[0], args[1]) < 0 && (out->task == LOAD_PLAIN || hold_is_retired(out->hold));
 }
 
 bool archive_load_run(const struct entry *e, bool has_locks, struct archive_load *out)

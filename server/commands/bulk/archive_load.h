@@ -7,7 +7,7 @@ struct archive_load {
     uint32_t version_base;
     struct kv_range range; /* the part of the asked range that lies in the partition */
     bool is_of_exchange;   /* The token is that of a swap which exchanges names. */
-    enum archive_load_feed : uint8_t { LOAD_PLAIN, LOAD_FLUSHES, LOAD_LISTS } feed;
+    enum archive_load_task : uint8_t { LOAD_PLAIN, LOAD_RENEWS, LOAD_FLUSHES, LOAD_LISTS } task;
 };
 
 /* Runs ARCHIVELOAD (archive/protocol.h). `has_locks`: the partition has lock rows. False: it is refused, with

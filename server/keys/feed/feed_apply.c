@@ -62,7 +62,8 @@ static bool event_of(const struct applying *a, struct kv_map *latest, const stru
 {
     struct group *g = a->g;
     struct exec *x = a->x;
-    if (op->row.class != STORE_DATA) return false;
+    /* The keys of a retired partition only get new versions, and its listing then has them. */
+    if (op->row.class != STORE_DATA || hold_is_retired(g->descriptor.hold)) return false;
     const struct store_op *earlier = apply_earlier_change(a, latest, op);
     if (op->kind == STORE_DELETE_RANGE) {
         e->type = KV_EVENT_FLUSH;

@@ -3,8 +3,7 @@
 #include "storage/store/store_iterator.h"
 
 /* Writes listings (feed_log.h). The partition is retired meanwhile, so its rows do not change between the entries.
- * The events have the version of their entry, because the rows that an undo brings back are older than the events
- * that a reader has seen. */
+ * The events have the version of their entry, so that none is older than the flush before it. */
 enum { PAGE_ROWS = 2048, PAGE_BYTES = 512 << 10 };
 
 static struct kv_event event_make(const struct applying *a, enum kv_event_type type, struct kv_range range)

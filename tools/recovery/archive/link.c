@@ -170,3 +170,10 @@ enum kv_err archive_keyspaces_read_all(struct archive_link *l, struct kv_arena *
     enum kv_err err = keyspaces_list(l, true, arena, list, count);
     return err == KV_BAD_ARGUMENT && !archive_swaps_names(l) ? keyspaces_list(l, false, arena, list, count) : err;
 }
+
+struct kv_keyspace *archive_keyspace_named(struct kv_keyspace *list, uint32_t count, struct kv_slice name)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (kv_slice_eq(list[i].name, name)) return &list[i];
+    return nullptr;
+}

@@ -81,6 +81,8 @@ enum kv_err archive_keyspaces_read(struct archive_link *l, struct kv_arena *aren
 /* Also lists the hidden keyspaces that an archive follows. */
 enum kv_err archive_keyspaces_read_all(struct archive_link *l, struct kv_arena *arena, struct kv_keyspace **list,
                                        uint32_t *count);
+struct kv_keyspace *archive_keyspace_named(struct kv_keyspace *list, uint32_t count,
+                                           struct kv_slice name); /* or NULL */
 /* Whether a restore can give the name of a CP keyspace to other storage, by the client's map. That needs level 7. */
 bool archive_swaps_names(const struct archive_link *l);
 enum kv_err archive_pause(struct archive_link *l, uint32_t ms);

@@ -65,13 +65,6 @@ void backup_report(const struct kvctl *k, const struct backup_dir *d, struct bac
            size, seconds);
 }
 
-struct kv_keyspace *backup_keyspace_named(struct kv_keyspace *list, uint32_t count, struct kv_slice name)
-{
-    for (uint32_t i = 0; i < count; i++)
-        if (kv_slice_eq(list[i].name, name)) return &list[i];
-    return NULL;
-}
-
 int backup_use(struct kvctl *k, struct kv_slice keyspace)
 {
     kvctl_close(k);

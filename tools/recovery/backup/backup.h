@@ -43,7 +43,6 @@ struct backup_totals {
 struct backup_totals backup_totals_of(const struct backup_dir *d);
 void backup_report(const struct kvctl *k, const struct backup_dir *d, struct backup_totals totals, const char *verb,
                    double seconds);
-struct kv_keyspace *backup_keyspace_named(struct kv_keyspace *list, uint32_t count, struct kv_slice name); /* or NULL */
 int backup_use(struct kvctl *k, struct kv_slice keyspace); /* opens `k` anew, for that keyspace */
 /* Runs a command with `k` set to `default`, because its --keyspace need not exist, and then sets `k` back. */
 int backup_in_default(struct kvctl *k, const struct args *a, const char *path,

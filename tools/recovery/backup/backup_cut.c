@@ -229,7 +229,7 @@ static int keyspaces_choose(struct cut *c)
             if (c->keyspaces[i].mode == KV_MODE_AP) c->keyspaces[c->keyspace_count++] = c->keyspaces[i];
     }
     if (code != EXIT_OK || c->only == NULL) return code;
-    c->keyspaces = backup_keyspace_named(c->keyspaces, c->keyspace_count, kv_str(c->only));
+    c->keyspaces = archive_keyspace_named(c->keyspaces, c->keyspace_count, kv_str(c->only));
     c->keyspace_count = c->keyspaces != NULL;
     if (c->keyspaces != NULL) return EXIT_OK;
     kvctl_say(c->k, "there is no keyspace %s; next: kvctl keyspace list", c->only);

@@ -456,7 +456,7 @@ static int items_choose(struct plan *p)
     for (uint32_t i = 0; code == EXIT_OK && i < count; i++) {
         struct restore_item item = r->items[i];
         bool is_chosen;
-        item.present = backup_keyspace_named(p->present, p->present_count, item.wanted.name);
+        item.present = archive_keyspace_named(p->present, p->present_count, item.wanted.name);
         code = item_choose(r, &item, &is_chosen);
         if (is_chosen) r->items[r->item_count++] = item;
     }

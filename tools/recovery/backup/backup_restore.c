@@ -203,7 +203,7 @@ static int swap(struct swapping *w)
     if (code == EXIT_OK && r->item_count > 0) code = restore_sagas_check(r);
     if (code == EXIT_OK) code = keyspaces_read(r->k, &r->arena, &now, &count);
     for (const struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++)
-        code = part_add(w, item, backup_keyspace_named(now, count, item->wanted.name));
+        code = part_add(w, item, archive_keyspace_named(now, count, item->wanted.name));
     if (code == EXIT_OK) code = staging_code(w, staging_commit(&w->staging));
     if (code == EXIT_OK) code = staging_code(w, staging_await(&w->staging));
     return code;

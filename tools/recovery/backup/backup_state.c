@@ -92,7 +92,7 @@ static uint32_t steps_translate(const struct restore *r, struct keyspaces now, s
             item++;
         if (item == r->items + r->item_count) continue;
         *is_touched = true;
-        const struct kv_keyspace *here = backup_keyspace_named(now.list, now.count, item->wanted.name);
+        const struct kv_keyspace *here = archive_keyspace_named(now.list, now.count, item->wanted.name);
         if (here == NULL || !kv_slice_eq(item->wanted.name, item->saved.name)) continue;
         step->keyspace = kv_keyspace_first_id(here);
         translated++;

@@ -277,7 +277,7 @@ static int keyspaces_check(struct job *j, const struct args *a, struct kv_keyspa
     struct kv_keyspace *present;
     uint32_t present_count;
     uint64_t last_ms;
-    if (only != NULL && backup_keyspace_named(list, count, kv_str(only)) == NULL) {
+    if (only != NULL && archive_keyspace_named(list, count, kv_str(only)) == NULL) {
         kvctl_say(k, "there was no keyspace %s at %s; next: kvctl backup list", only,
                   moment_text(j->replay.moment_ms).text);
         return EXIT_NOT_FOUND;
@@ -287,7 +287,7 @@ static int keyspaces_check(struct job *j, const struct args *a, struct kv_keyspa
     for (const struct kv_keyspace *s = list; code == EXIT_OK && s < list + count; s++) {
         if (s->mode != KV_MODE_CP || (only != NULL && !kv_slice_eq(s->name, kv_str(only)))) continue;
         const struct kv_keyspace *target =
-            backup_keyspace_named(present, present_count, as != NULL ? kv_str(as) : s->name);
+            archive_keyspace_named(present, present_count, as != NULL ? kv_str(as) : s->name);
         if (target != NULL && !loader_fits(s, target) && (as == NULL || only != NULL)) return misfit(k, target->name);
         if (replay_is_held(&j->replay, s->id)) {
             kvctl_say(k,

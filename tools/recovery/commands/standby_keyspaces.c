@@ -102,7 +102,7 @@ static int ap_release(struct standby_job *j, struct kv_slice name)
     uint32_t count = 0;
     int code = session_connect(s);
     if (code == EXIT_OK) code = keyspaces_read(s->k, &arena, &list, &count);
-    const struct kv_keyspace *k = backup_keyspace_named(list, count, name);
+    const struct kv_keyspace *k = archive_keyspace_named(list, count, name);
     enum kv_err err = k != nullptr ? loader_open(&l) : KV_OK;
     if (k != nullptr && err == KV_OK) err = loader_mark(&l, k, HOLD_RELEASED);
     loader_close(&l);
@@ -283,7 +283,7 @@ static int ap_source_create(struct ap_loading *l, struct kv_slice name)
     int64_t keys;
     int code = session_connect(l->job->session);
     if (code == EXIT_OK) code = keyspaces_read(k, &l->restore.arena, &list, &count);
-    const struct kv_keyspace *present = backup_keyspace_named(list, count, name);
+    const struct kv_keyspace *present = archive_keyspace_named(list, count, name);
     if (code == EXIT_OK && present == nullptr) return keyspace_missing(k, "of the source");
     if (code == EXIT_OK) code = nodes_count(k, present, &nodes);
     if (code != EXIT_OK) return code;
@@ -318,7 +318,7 @@ static int ap_keyspaces_load(struct ap_loading *l, struct sources *sources)
     for (size_t i = 0; code == EXIT_OK && i < backup_dir_count(&r->dir, "keyspaces"); i++) {
         struct kv_keyspace saved;
         if (!backup_dir_keyspace(&r->dir, i, &r->arena, &saved)) return backup_fail(r->k, &r->dir);
-        const struct kv_keyspace *source = backup_keyspace_named(sources->at, sources->count, saved.name);
+        const struct kv_keyspace *source = archive_keyspace_named(sources->at, sources->count, saved.name);
         if (source == nullptr || source->conflict != saved.conflict ||
             !replay_continues(&l->job->standby.replay, saved.id, source))
             continue;
@@ -337,7 +337,7 @@ static int ap_missing_create(struct standby_job *j, struct sources *sources)
     uint32_t count = 0;
     int code = keyspaces_read(j->session->k, &sources->arena, &list, &count);
     for (const struct kv_keyspace *k = sources->at; code == EXIT_OK && k < sources->at + sources->count; k++) {
-        if (backup_keyspace_named(list, count, k->name) != nullptr) continue;
+        if (archive_keyspace_named(list, count, k->name) != nullptr) continue;
         j->standby.row.role.ap_ms = 0;
         code = keyspace_create(j, k);
     }

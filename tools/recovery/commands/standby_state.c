@@ -99,7 +99,7 @@ static bool steps_translate(struct lists *l, struct kv_saga *saga)
         const struct kv_keyspace *source = l->sources;
         while (source < l->sources + l->source_count && source->id != step->keyspace) source++;
         if (source == l->sources + l->source_count) return false;
-        const struct kv_keyspace *present = backup_keyspace_named(l->present, l->present_count, source->name);
+        const struct kv_keyspace *present = archive_keyspace_named(l->present, l->present_count, source->name);
         if (present == nullptr) return false;
         step->keyspace = present->id;
     }

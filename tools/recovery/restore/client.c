@@ -113,21 +113,35 @@ static enum kv_err definition_make(struct staging *s, const struct kv_keyspace *
     return model->kind == KV_KEY_RANGE ? splits_take(s, model, out) : KV_OK;
 }
 
-/* Marks new storage as incomplete, for an archive, and puts its versions above those of the keyspace that it will
- * replace. */
-static enum kv_err loading_begin(struct staging *s, const struct kv_keyspace *model, const struct kv_keyspace *hidden)
+/* Finds the highest epoch of the versions in the keyspace of that name, or 0 if there is none. Another restore may be
+ * about to replace that keyspace, so this waits for its swap. */
+static enum kv_err present_epoch_find(struct staging *s, struct kv_slice name, uint32_t *epoch)
 {
-    struct loader loader = {.link = s->link, .patience_ms = PATIENCE_MS};
+    struct kv_keyspace *list = nullptr;
+    uint32_t count = 0;
     struct kv_key at, end;
-    enum kv_err err = loader_open(&loader);
-    kv_key_start(model->kind, model->id, &at);
-    kv_key_end(model->kind, model->id, &end);
-    while (err == KV_OK && model->id != 0 && kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) < 0) {
+    enum kv_err err = staging_await_turn(s);
+    if (err == KV_OK) err = archive_keyspaces_read(s->link, &s->arena, &list, &count);
+    const struct kv_keyspace *k = archive_keyspace_named(list, count, name);
+    *epoch = 0;
+    if (k == nullptr || k->mode != KV_MODE_CP) return err;
+    kv_key_start(k->kind, k->id, &at);
+    kv_key_end(k->kind, k->id, &end);
+    while (err == KV_OK && kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&end)) < 0) {
         struct fetched_partition p;
         err = fetch_partition(s->link, &at, &p);
-        if (loader.version_epoch < p.version_epoch + HOLD_EPOCHS_AHEAD)
-            loader.version_epoch = p.version_epoch + HOLD_EPOCHS_AHEAD;
+        if (*epoch < p.version_epoch) *epoch = p.version_epoch;
     }
+    return err;
+}
+
+/* Marks new storage as incomplete, for an archive, and puts its versions above those that it will replace. */
+static enum kv_err loading_begin(struct staging *s, struct kv_slice name, const struct kv_keyspace *hidden)
+{
+    struct loader loader = {.link = s->link, .patience_ms = PATIENCE_MS};
+    enum kv_err err = present_epoch_find(s, name, &loader.version_epoch);
+    if (loader.version_epoch != 0) loader.version_epoch += HOLD_EPOCHS_AHEAD;
+    if (err == KV_OK) err = loader_open(&loader);
     if (err == KV_OK) err = loader_mark(&loader, hidden, HOLD_FILLING);
     loader_close(&loader);
     return err;
@@ -135,19 +149,19 @@ static enum kv_err loading_begin(struct staging *s, const struct kv_keyspace *mo
 
 enum kv_err staging_create(struct staging *s, const struct kv_keyspace *model, struct kv_keyspace *out)
 {
-    char name[KV_NAME_BYTES_MAX + 1];
+    char hidden[KV_NAME_BYTES_MAX + 1];
     struct kv_keyspace wanted;
-    struct kv_slice reply;
+    struct kv_slice reply, name = model->name;
     enum kv_err err = archive_map_refresh(s->link);
     if (err == KV_OK) err = definition_make(s, model, &wanted);
     if (err != KV_OK) return err;
-    wanted.name = hidden_name(s->record.id, ++s->hidden_count, name);
+    wanted.name = hidden_name(s->record.id, ++s->hidden_count, hidden);
     struct archive_call c = {.op = KV_OP_KSCREATE, .args = {wanted.name}, .arg_count = 2};
     kv_keyspace_encode(&wanted, &c.own);
     c.args[1] = kv_buf_slice(&c.own);
     err = ask(s->link, &c, &s->arena, &reply);
     if (err == KV_OK && kv_keyspace_decode(reply, &s->arena, out) != KV_OK) err = malformed(s->link);
-    return err == KV_OK && out->mode == KV_MODE_CP && out->rule.first_id != 0 ? loading_begin(s, model, out) : err;
+    return err == KV_OK && out->mode == KV_MODE_CP && out->rule.first_id != 0 ? loading_begin(s, name, out) : err;
 }
 
 /* ---- parts ---- */

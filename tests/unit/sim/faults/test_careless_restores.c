@@ -5,7 +5,8 @@
  * (2) An undo brings back every write that was acknowledged before the swap.
  * (3) The keyspaces take writes, and no hidden keyspace outlasts its restore.
  * (4) During a swap, every node counts the old keys or the new ones, or refuses. Replaced storage serves nothing.
- * (5) Every write has a higher version than all earlier ones of its key, and a restored value has a new version.
+ * (5) Every write has a higher version than all earlier ones of its key, and so has a value that a restore or an
+ *     undo brings back.
  * (6) A consumer of the change feed has the same keys, and sees each restored key once. */
 #include <stdio.h>
 
@@ -311,14 +312,14 @@ static void node_restart(void)
 
 static const enum restore_phase phases[] = {RESTORE_PREPARING, RESTORE_RETIRING, RESTORE_OPENING};
 
-static void replaced_check(const uint32_t old_ids[SPACES], const struct content *result, bool is_undo)
+static void replaced_check(const uint32_t old_ids[SPACES], const struct content *result)
 {
     for (uint32_t space = 0; space < SPACES; space++) {
         RUN_UNTIL(keyspace_of(space).id != old_ids[space])
         ck_assert_uint_eq(key_read(old_ids[space], 0), UINT32_MAX); /* (4) */
         key_write(old_ids[space], 0, 1);
         ck_assert(is_refusal());
-        for (uint32_t key = 0; !is_undo && key < KEYS; key++) {
+        for (uint32_t key = 0; key < KEYS; key++) {
             if (key_read(keyspace_of(space).id, key) == 0) continue;
             ck_assert(kv_version_cmp(last.version, world.highest[space][key]) > 0); /* (5) */
             world.highest[space][key] = last.version;
@@ -328,7 +329,7 @@ static void replaced_check(const uint32_t old_ids[SPACES], const struct content 
 }
 
 /* Lets the restore end, with mishaps in drawn phases. `result` is what it brings. */
-static void swap_follow(uint32_t id, const uint32_t old_ids[SPACES], const struct content *result, bool is_undo)
+static void swap_follow(uint32_t id, const uint32_t old_ids[SPACES], const struct content *result)
 {
     enum restore_phase phase = phases[draw(3)];
     uint64_t mishap = draw(4);
@@ -348,7 +349,7 @@ static void swap_follow(uint32_t id, const uint32_t old_ids[SPACES], const struc
     }
     if (now.is_cancelled) return;
     world.replaced[id] = world.live;
-    replaced_check(old_ids, result, is_undo);
+    replaced_check(old_ids, result);
     for (uint32_t space = 0; space < SPACES; space++) {
         uint32_t wanted = world.consumers[space].unread + count_of(result, space);
         ck_assert_uint_eq(feed_consume(space), wanted); /* (6) */
@@ -373,7 +374,7 @@ static void restore_run(void)
     ck_assert_msg(err == KV_OK || p.is_killed, "%s", p.link.why);
     process_end(&rival);
     process_end(&p);
-    if (id != 0) swap_follow(id, old_ids, &backup, false);
+    if (id != 0) swap_follow(id, old_ids, &backup);
 }
 
 static void undo_run(uint32_t id)
@@ -390,7 +391,7 @@ static void undo_run(uint32_t id)
     uint32_t own = p.staging.record.id;
     process_end(&p);
     kv_arena_free(&arena);
-    if (err == KV_OK) swap_follow(own, old_ids, &world.replaced[id], true);
+    if (err == KV_OK) swap_follow(own, old_ids, &world.replaced[id]);
 }
 
 static uint32_t last_restore(void)
@@ -500,6 +501,69 @@ START_TEST(a_swap_that_loses_its_source_leaves_the_keys)
     ck_assert_int_eq(staging_await(&p.staging), KV_CONDITION);
     process_end(&p);
     live_check();
+    world_end();
+}
+END_TEST
+
+static struct kv_version version_of(uint32_t key)
+{
+    char command[24];
+    (void)snprintf(command, sizeof command, "KVGET many%u", key);
+    defaults.keyspace = keyspace_of(0).id;
+    ask(contact(), command);
+    ck_assert(!is_refusal());
+    return last.version;
+}
+
+/* The keys take several pages. */
+START_TEST(an_undo_gives_every_key_a_new_version)
+{
+    enum { COUNT = 40 };
+    static const uint8_t value[30000];
+    uint32_t sources[SPACES];
+    struct process p;
+    world_begin(3, 3, 1);
+    defaults.keyspace = keyspace_of(0).id;
+    for (uint32_t key = 0; key < COUNT; key++) {
+        char name[16];
+        (void)snprintf(name, sizeof name, "many%u", key);
+        ask_args(1, KV_OP_SET, (struct kv_slice[]){kv_str(name), kv_slice(value, sizeof value)}, 2);
+    }
+    struct kv_version before = version_of(COUNT - 1);
+    process_init(&p);
+    ck_assert(hidden_load(&p, &world.live, sources) == KV_OK && commit(&p, sources, RESTORE_KEEPS) == KV_OK &&
+              staging_await(&p.staging) == KV_OK);
+    struct process undoing;
+    process_init(&undoing);
+    ck_assert(staging_undo(&undoing.staging, &p.staging.record) == KV_OK && staging_await(&undoing.staging) == KV_OK);
+    process_end(&undoing);
+    process_end(&p);
+    RUN_UNTIL(keyspace_of(0).id == KV_KEYSPACE_DEFAULT)
+    for (uint32_t key = 0; key < COUNT; key++) ck_assert_int_gt(kv_version_cmp(version_of(key), before), 0);
+    world_end();
+}
+END_TEST
+
+/* The second restore has read the catalog before the first one swapped, as kvctl does when it checks a large backup. */
+START_TEST(a_restore_starts_above_one_that_has_overtaken_it)
+{
+    uint32_t sources[SPACES];
+    struct process p;
+    world_begin(3, 3, 1);
+    struct kv_keyspace outdated = keyspace_of(0), hidden;
+    process_init(&p);
+    ck_assert(hidden_load(&p, &world.live, sources) == KV_OK && commit(&p, sources, RESTORE_KEEPS) == KV_OK);
+    process_end(&p);
+    process_init(&p);
+    ck_assert(staging_begin(&p.staging, &(struct restore_part){.name = outdated.name}, 1, 0) == KV_OK &&
+              staging_create(&p.staging, &outdated, &hidden) == KV_OK);
+    RUN_UNTIL(keyspace_of(0).id == sources[0] && keyspaces_find(cluster_worker(cluster, 1), hidden.id) != nullptr)
+    key_write(hidden.id, 0, 1);
+    ck_assert(!is_refusal());
+    uint32_t loaded_epoch = last.version.epoch;
+    RUN_UNTIL((key_write(sources[0], 0, 2), !is_refusal()))
+    ck_assert_uint_gt(loaded_epoch, last.version.epoch);
+    process_end(&p);
     world_end();
 }
 END_TEST
@@ -725,6 +789,8 @@ int main(void)
     tcase_add_loop_test(c, no_mistake_costs_an_acknowledged_write, 0, unit_sized(4, 24));
     tcase_add_loop_test(c, a_lost_partition_is_given_up_and_refilled, 0, 2);
     tcase_add_test(c, a_swap_that_loses_its_source_leaves_the_keys);
+    tcase_add_test(c, an_undo_gives_every_key_a_new_version);
+    tcase_add_test(c, a_restore_starts_above_one_that_has_overtaken_it);
     tcase_add_test(c, a_swap_of_many_partitions_is_brief_and_the_nodes_stay_ready);
     tcase_add_loop_test(c, the_cluster_restarts_after_default_was_replaced, 0, 2);
     tcase_add_test(c, before_finalizing_only_empty_keyspaces_are_filled_and_old_swaps_turn_back);
