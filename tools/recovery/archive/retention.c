@@ -99,12 +99,15 @@ static void lease_found(void *argument, const char *name)
     kv_buf_append(&all->names, copy, sizeof copy);
 }
 
-/* Deletes a lease that has lapsed. A reader that still runs writes it again. */
+/* Deletes a lease that has lapsed. A reader that still runs writes it again. A lease that a wrong clock has dated in the
+ * future is renewed by this clock, so it lapses like any other once its reader has gone. */
 static enum kv_err lease_consider(struct leases *all, const char *name)
 {
     uint64_t numbers[2];
     enum kv_err err = archive_numbers_read(all->link, name, numbers, 2);
     if (err == KV_CORRUPT || (err == KV_OK && numbers[1] < all->now_ms)) return archive_remove(all->link, name);
+    if (err == KV_OK && numbers[1] > all->now_ms + ARCHIVE_LEASE_MS + TIMELINE_CLOCK_AHEAD_MS)
+        (void)archive_numbers_write(all->link, name, (uint64_t[]){numbers[0], all->now_ms + ARCHIVE_LEASE_MS}, 2, true);
     if (err == KV_OK && numbers[0] < all->earliest.first && !MUTANT(archive_ignores_leases)) {
         all->earliest.first = numbers[0];
         memcpy(all->earliest.name, name, sizeof all->earliest.name);

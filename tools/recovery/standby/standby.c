@@ -117,13 +117,19 @@ static enum kv_err role_renew(struct replay *r)
     return role_write(r->link, &s->row, kv_str(""));
 }
 
+/* A role that is dated in the future shows only that a clock was wrong. */
+static bool is_recent(struct archive_link *l, const struct role *role, uint32_t age_ms_max)
+{
+    uint64_t now_ms = kv_client_wall_ms(l->client);
+    return now_ms < role->heard_ms + age_ms_max && role->heard_ms < now_ms + ROLE_CLAIM_MS;
+}
+
 /* A process that loads AP keyspaces does not write the role meanwhile, but it renews the lease of its restore. */
 static enum kv_err owner_check(struct archive_link *l, const struct role *role, uint32_t silence_ms, bool *runs)
 {
     struct kv_arena arena = {};
     struct restore_list list = {};
-    uint64_t now_ms = kv_client_wall_ms(l->client);
-    *runs = now_ms < role->heard_ms + silence_ms && role->heard_ms < now_ms + ROLE_CLAIM_MS;
+    *runs = is_recent(l, role, silence_ms);
     enum kv_err err = *runs ? KV_OK : restores_read(l, &arena, &list);
     for (uint32_t i = 0; err == KV_OK && i < list.count; i++) *runs |= list.records[i].phase != RESTORE_ENDED;
     kv_arena_free(&arena);
@@ -486,7 +492,7 @@ static enum kv_err demotion_admit(struct archive_link *l, const struct role *rol
         return archive_fail(l, KV_CONDITION,
                             "nothing is changed: this cluster is the archive's primary; next: name the other site's "
                             "nodes");
-    if (role->is_claimed && kv_client_wall_ms(l->client) < role->heard_ms + ROLE_CLAIM_MS)
+    if (role->is_claimed && is_recent(l, role, ROLE_CLAIM_MS))
         return archive_fail(l, KV_CONDITION, "nothing is changed: a promotion runs");
     return KV_OK;
 }

@@ -510,6 +510,23 @@ START_TEST(a_full_store_is_pruned_unless_a_lease_keeps_it)
 }
 END_TEST
 
+/* The reader's clock is a day ahead. Its lease keeps the chunks, but no longer than any other once it is killed. */
+START_TEST(a_lease_from_the_future_lapses)
+{
+    struct site *s = &world.original;
+    bool is_leased;
+    world_begin(1);
+    ck_assert_int_eq(archiver_run(s, s->processes), KV_OK);
+    struct archive_link *l = &world.reader.link;
+    struct archive_lease lease = archive_lease_make(state_read(), 1);
+    ck_assert_int_eq(archive_lease_write(l, &lease, now_ms() + RETENTION_DAY_MS), KV_OK);
+    ck_assert(archive_is_leased(l, now_ms(), &is_leased) == KV_OK && is_leased);
+    ck_assert(archive_is_leased(l, now_ms() + ARCHIVE_LEASE_MS - 1, &is_leased) == KV_OK && is_leased);
+    ck_assert(archive_is_leased(l, now_ms() + 2 * ARCHIVE_LEASE_MS, &is_leased) == KV_OK && !is_leased);
+    world_end();
+}
+END_TEST
+
 /* The archive of 0.4.0 stores no retention. */
 START_TEST(an_unknown_retention_keeps_every_base)
 {
@@ -574,6 +591,7 @@ int main(void)
     tcase_add_loop_test(c, no_mistake_costs_an_archived_write, 0, unit_sized(8, 200));
     tcase_add_loop_test(c, another_history_is_refused_until_it_adopts, 0, MISTAKE_COUNT);
     tcase_add_test(c, a_full_store_is_pruned_unless_a_lease_keeps_it);
+    tcase_add_test(c, a_lease_from_the_future_lapses);
     tcase_add_test(c, an_unknown_retention_keeps_every_base);
     tcase_add_test(c, a_wrong_clock_neither_stops_expiry_nor_hastens_it);
     tcase_add_test(c, the_last_copy_of_an_omitted_keyspace_does_not_expire);
