@@ -90,7 +90,7 @@ enum kv_err archiver_await_turn(struct archive_link *l, uint32_t timeline);
  * deleted. KV_CONDITION: the archive still grows, or the cluster is a standby or is being archived elsewhere. */
 enum kv_err archiver_adopt(struct archiver *a, bool *has_forked);
 /* Likewise for a promotion, which stops a running archiver. With `offered`, it is a switchover, and fails with
- * KV_CONFLICT unless that chunk is the newest. The cluster stays free to be archived to another place. */
+ * KV_CONFLICT unless that chunk is the newest. */
 enum kv_err archiver_succeed(struct archiver *a, uint64_t offered);
 /* Tells the cluster to record no more, stops its archivers, and revokes the keys of its standbys. */
 enum kv_err archiver_retire(struct archive_link *l);

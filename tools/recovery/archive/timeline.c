@@ -5,6 +5,7 @@
 #include "client/base/mutant.h"
 #include "server/commands/catalog/exec_nodes.h"
 #include "tools/recovery/archive/fetch.h"
+#include "tools/recovery/standby/role_row.h"
 
 enum {
     SWAPS_MAX = 10,
@@ -164,10 +165,21 @@ bool timeline_is_archived(const struct timeline *t)
 enum kv_err timeline_require_unarchived(struct timeline *t)
 {
     struct archive_report r;
-    if (!timeline_is_archived(t) || !archive_report_decode(kv_buf_slice(&t->note), &r)) return KV_OK;
-    bool is_silent = r.note.heard_ms + TIMELINE_SILENCE_MS <= kv_client_wall_ms(t->link->client);
-    if (r.place != t->link->place && (r.place != 0 || !is_silent))
-        return archive_fail(t->link, KV_CONDITION, ELSEWHERE_WHY);
+    struct role_row row = {};
+    (void)archive_report_decode(kv_buf_slice(&t->note), &r);
+    if (timeline_is_archived(t)) {
+        bool is_silent = r.note.heard_ms + TIMELINE_SILENCE_MS <= kv_client_wall_ms(t->link->client);
+        if (r.place != t->link->place && (r.place != 0 || !is_silent))
+            return archive_fail(t->link, KV_CONDITION, ELSEWHERE_WHY);
+    } else {
+        enum kv_err err = role_read(t->link, &row);
+        bool has_taken_over = row.role.wants_archiver;
+        role_close(&row);
+        if (err != KV_OK || !has_taken_over) return err;
+        r.is_retired = false;
+        r.place = t->link->place;
+        if (r.timeline == 0) r.timeline = 1; /* Its promotion did not find the archive either. */
+    }
     r.health.loss = ARCHIVE_LOSS_PLACE;
     if (r.timeline != 0) (void)report_swap(t, &r);
     return archive_fail(t->link, KV_NOT_FOUND,

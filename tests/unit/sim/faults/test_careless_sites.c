@@ -269,6 +269,11 @@ static void demotion_main(struct process *p)
     p->err = standby_demote(&p->link);
 }
 
+static void unfollow_main(struct process *p)
+{
+    ck_assert(archiver_retire(&p->link) == KV_OK && role_waive_archiver(&p->link) == KV_OK);
+}
+
 /* ---- clients ---- */
 
 static void write_done(struct kv_call *call)
@@ -946,6 +951,46 @@ START_TEST(a_restarted_archiver_answers_a_switchover)
 }
 END_TEST
 
+/* (7). The promoted cluster has never run an archiver. In the second run its promotion did not find the archive. */
+START_TEST(a_promoted_cluster_begins_no_archive_by_itself)
+{
+    world_begin(1);
+    struct site *next = other(world.primary);
+    processes_end();
+    world.is_archive_lost = _i == 1;
+    ck_assert_int_eq(promote(next, PROMOTION_FORCED, 0), KV_OK);
+    world.is_archive_lost = false;
+    world.primary = next;
+    struct archive_objects mounted = world.objects;
+    world.objects = (struct archive_objects){};
+    for (uint32_t i = 0; i < 2; i++) {
+        process_start(&next->archiver, next, archiver_main);
+        WORLD_UNTIL(!next->archiver.is_running || world.objects.count > 0)
+        ck_assert(world.objects.count == 0 && next->archiver.err == KV_NOT_FOUND);
+        ck_assert(has_finding(next, FINDING_ARCHIVE_LOST));
+    }
+    if (_i == 0) {
+        world.objects = mounted;
+    } else {
+        archive_objects_free(&mounted);
+        process_start(&world.command, next, unfollow_main);
+        WORLD_UNTIL(!world.command.is_running)
+    }
+    process_start(&next->archiver, next, archiver_main);
+    world_run(3000);
+    ck_assert(next->archiver.is_running && world.objects.count > 0 && !has_finding(next, FINDING_ARCHIVE_LOST));
+    world_end();
+}
+END_TEST
+
+static uint32_t keyspace_count(const struct site *s)
+{
+    uint32_t count;
+    uint64_t version;
+    (void)keyspaces_all(cluster_worker(s->cluster, 1), &count, &version);
+    return count;
+}
+
 /* ---- a restore at the primary ---- */
 
 static const char *const restored_keys[] = {"r1", "r2", "r3", "r4", "r5", "r6", "r7", "r8"};
@@ -1048,10 +1093,7 @@ START_TEST(a_promotion_in_a_swap_gives_a_whole_keyspace)
     if (!is_restored) writes_check(next, nullptr, archived);
     world.is_quiet = false;
     WORLD_UNTIL(next->written_ns != 0)
-    uint32_t count;
-    uint64_t version;
-    (void)keyspaces_all(cluster_worker(next->cluster, 1), &count, &version);
-    ck_assert_uint_eq(count, 1); /* The mirrors of hidden keyspaces are gone. */
+    ck_assert_uint_eq(keyspace_count(next), 1); /* The mirrors of hidden keyspaces are gone. */
     kv_buf_free(&last.text);
     world_end();
 }
@@ -1073,6 +1115,7 @@ int main(void)
     tcase_add_test(c, a_full_archive_gives_no_second_primary);
     tcase_add_test(c, a_repeated_promotion_fences_the_old_primary);
     tcase_add_test(c, a_restarted_archiver_answers_a_switchover);
+    tcase_add_loop_test(c, a_promoted_cluster_begins_no_archive_by_itself, 0, 2);
     tcase_add_loop_test(c, a_promotion_in_a_swap_gives_a_whole_keyspace, 0, unit_sized(5, 30));
     suite_add_tcase(suite, c);
     return unit_finish(suite);
