@@ -277,6 +277,9 @@ def a_drill_leaves_the_primary_alone():
     assert connect("far").set("trial", 1) and connect("c").set("real", 1) and sentinel_master() == "c"
     assert services["far"].wait(60) == 4 and services["c"].poll() is None
     assert "promoted for a drill" in run("far", "doctor").stdout
+    for name in "default", "erased":
+        kvctl("far", "keyspace", "alter", name, "--max-value", "256MiB")
+        assert connect("far", name).setrange("far", 200 << 20, "x")
     kvctl("far", "backup", "restore", DEST, "--follow", "--force", code=4, says="was promoted")
     kvctl("far", "backup", "demote", DEST, code=4, says="--force")
     kvctl("c", "backup", "demote", DEST, "--force", code=4, says="is the archive's primary")
@@ -284,6 +287,8 @@ def a_drill_leaves_the_primary_alone():
     serve("far", "backup", "restore", DEST, "--follow")
     follows("far", "c")
     assert connect("far").mget("trial", "real") == [None, b"1"]
+    for name in "default", "erased":
+        assert show("far", name).get("max_value_bytes", 0) < 256 << 20
 
 
 def a_forced_promotion_fences_the_primary():

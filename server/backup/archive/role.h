@@ -8,7 +8,8 @@
  *
  * (1) Every change of the role is a compare-and-set, so only the process that wrote it last can go on.
  * (2) The keys are replaced only in ROLE_FOLLOWING. A cluster that was promoted gets back there only through
- *     ROLE_DEMOTED, which takes a switchover or the operator's word.
+ *     ROLE_DEMOTED, which takes a switchover or the operator's word. After a switchover it has a moment, and stays
+ *     demoted until a base is loaded into hidden storage.
  * (3) From ROLE_RELEASING on clients may have written, so a released keyspace is never replayed into. */
 enum role_state : uint8_t {
     ROLE_FOLLOWING, /* The cluster is a standby. */
@@ -17,7 +18,7 @@ enum role_state : uint8_t {
     ROLE_PRIMARY,
     ROLE_YIELDING, /* The primary has stopped its writes for a switchover. */
     ROLE_FENCED,   /* Another cluster was promoted. This one is read-only, and may have writes that the other lacks. */
-    ROLE_DEMOTED,  /* The cluster is read-only, and its keys are given up. */
+    ROLE_DEMOTED,  /* The cluster is read-only, and a follower may replace its keys. */
 };
 enum { ROLE_CLAIM_MS = 60000, ROLE_SILENCE_MS = 15000 /* after which a spare or a follower steps in */ };
 
@@ -41,7 +42,7 @@ struct role {
     bool was_promoted;            /* The cluster has been promoted at some time. */
     bool wants_archiver;          /* The cluster took over, and the operator has not declined an archive. */
     bool omits_users;             /* As a standby, the cluster keeps its own users and settings. */
-    bool is_taking_over;          /* A promotion may have stopped the primary, and has not finished. */
+    bool is_taking_over;          /* A promotion may have stopped the primary, and is not known to have finished. */
 
     /* These say how far a standby is. */
     uint64_t moment_ms; /* 0: it is being loaded */
@@ -70,6 +71,12 @@ static inline bool role_is_read_only(const struct role *r)
 static inline bool role_is_of_replay(const struct role *r)
 {
     return r->state <= ROLE_RELEASING;
+}
+
+/* Whether a follower owns the role. */
+static inline bool role_is_followed(const struct role *r)
+{
+    return r->state == ROLE_FOLLOWING || (r->state == ROLE_DEMOTED && r->is_replacing);
 }
 
 void role_encode(const struct role *r, struct kv_buf *out);

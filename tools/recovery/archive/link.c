@@ -13,6 +13,13 @@ enum kv_err archive_fail(struct archive_link *l, enum kv_err err, const char *fo
     return err;
 }
 
+enum kv_err archive_explain(struct archive_link *l, enum kv_err err, const char *before, const char *after)
+{
+    char why[ARCHIVE_WHY_BYTES / 2];
+    (void)snprintf(why, sizeof why, "%.*s", (int)sizeof why - 1, l->why);
+    return err == KV_CLOSED ? err : archive_fail(l, err, "%s: %s%s", before, why, after);
+}
+
 bool archive_is_transient(enum kv_err err)
 {
     static const enum kv_err lasting[] = {KV_OK,      KV_AUTH,      KV_DENIED,    KV_VERSION,       KV_WRONG_CLUSTER,

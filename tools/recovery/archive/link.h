@@ -49,6 +49,8 @@ struct archive_link {
 };
 enum kv_err archive_fail(struct archive_link *l, enum kv_err err, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+/* Puts text around the cause of `err`, and returns that. */
+enum kv_err archive_explain(struct archive_link *l, enum kv_err err, const char *before, const char *after);
 /* Waiting, or another node, may help. */
 bool archive_is_transient(enum kv_err err);
 /* An object is missing or damaged. This is for callers that have read another object with the same key. */

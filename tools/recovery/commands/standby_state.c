@@ -208,8 +208,9 @@ static void keyspaces_tell(struct standby_job *j, struct lists *l)
     struct kvctl *k = j->session->k;
     for (const struct kv_keyspace *source = l->sources; source < l->sources + l->source_count; source++) {
         archive_lag_tell(k, &j->standby.replay, source);
-        for (uint32_t i = 0; i < role->pair_count; i++)
-            if (role->pairs[i].source == source->id && role->pairs[i].is_stale)
+        const struct kv_keyspace *present = archive_keyspace_named(l->present, l->present_count, source->name);
+        for (const struct role_pair *p = role->pairs; p < role->pairs + role->pair_count; p++)
+            if (p->source == source->id && (p->is_stale || (present != nullptr && present->id != p->id)))
                 kvctl_say(k, "keyspace %.*s was unavailable to the archiver: it has older keys", NAME(source));
         if (source->mode != KV_MODE_AP || j->needs_ap) continue;
         if (role->ap_ms == 0)

@@ -61,12 +61,13 @@ enum kv_err staging_begin(struct staging *s, struct restore_part *names, uint32_
 
 /* Gives a range keyspace the boundaries that its model has now, or was defined with. It does without those that could
  * divide a collection. */
-static enum kv_err splits_take(struct staging *s, const struct kv_keyspace *model, struct kv_keyspace *out)
+static enum kv_err splits_take(struct archive_link *l, struct kv_arena *arena, const struct kv_keyspace *model,
+                               struct kv_keyspace *out)
 {
-    const struct kv_map_info *map = kv_client_map(s->link->client);
+    const struct kv_map_info *map = kv_client_map(l->client);
     uint32_t count = model->id != 0 && map != nullptr ? map->partition_count : model->split_count;
-    out->splits = kv_arena_alloc(&s->arena, (count + 1) * sizeof *out->splits);
-    if (out->splits == nullptr) return out_of_memory(s->link);
+    out->splits = kv_arena_alloc(arena, (count + 1) * sizeof *out->splits);
+    if (out->splits == nullptr) return out_of_memory(l);
     out->split_count = 0;
     for (uint32_t i = 0; i < count && out->split_count + 1 < KV_KEYSPACE_PARTITIONS_MAX; i++) {
         struct kv_key key;
@@ -82,9 +83,10 @@ static enum kv_err splits_take(struct staging *s, const struct kv_keyspace *mode
 }
 
 /* A keyspace that lacks nodes for its replicas gets fewer, as in any restore. */
-static enum kv_err definition_make(struct staging *s, const struct kv_keyspace *model, struct kv_keyspace *out)
+enum kv_err hidden_definition(struct archive_link *l, struct kv_arena *arena, const struct kv_keyspace *model,
+                              struct kv_keyspace *out)
 {
-    const struct kv_map_info *map = kv_client_map(s->link->client);
+    const struct kv_map_info *map = kv_client_map(l->client);
     uint32_t partitions = 0, replicas = 0;
     bool is_default = kv_keyspace_is_default(model);
     *out = *model;
@@ -110,7 +112,7 @@ static enum kv_err definition_make(struct staging *s, const struct kv_keyspace *
     out->layout = KV_LAYOUT_PINNED;
     if (partitions != 0) out->partitions = partitions;
     if (out->partitions > KV_KEYSPACE_PARTITIONS_MAX) out->partitions = KV_KEYSPACE_PARTITIONS_MAX;
-    return model->kind == KV_KEY_RANGE ? splits_take(s, model, out) : KV_OK;
+    return model->kind == KV_KEY_RANGE ? splits_take(l, arena, model, out) : KV_OK;
 }
 
 /* Finds the highest epoch of the versions in the keyspace of that name, or 0 if there is none. Another restore may be
@@ -153,7 +155,7 @@ enum kv_err staging_create(struct staging *s, const struct kv_keyspace *model, s
     struct kv_keyspace wanted;
     struct kv_slice reply, name = model->name;
     enum kv_err err = archive_map_refresh(s->link);
-    if (err == KV_OK) err = definition_make(s, model, &wanted);
+    if (err == KV_OK) err = hidden_definition(s->link, &s->arena, model, &wanted);
     if (err != KV_OK) return err;
     wanted.name = hidden_name(s->record.id, ++s->hidden_count, hidden);
     struct archive_call c = {.op = KV_OP_KSCREATE, .args = {wanted.name}, .arg_count = 2};

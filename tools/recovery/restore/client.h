@@ -30,6 +30,10 @@ enum kv_err restore_call(struct archive_link *l, const char *verb, const struct 
                          struct kv_arena *arena, struct restore_record *out);
 enum kv_err restores_read(struct archive_link *l, struct kv_arena *arena, struct restore_list *out);
 
+/* Defines storage that is laid out and placed like `model`, by the client's map. `out` borrows from the arena. */
+enum kv_err hidden_definition(struct archive_link *l, struct kv_arena *arena, const struct kv_keyspace *model,
+                              struct kv_keyspace *out);
+
 /* Only the names of the parts count. `undoes` is 0 for a restore from a backup. */
 enum kv_err staging_begin(struct staging *s, struct restore_part *names, uint32_t count, uint32_t undoes);
 /* Creates a hidden keyspace that can take the rows of `model`. That is a keyspace of this cluster, or has id 0 and is

@@ -144,7 +144,9 @@ static enum kv_err fence(struct archiver *a, struct role_row *row, uint64_t caus
     bool has_handed_over = role->state == ROLE_YIELDING && cause == TIMELINE_BY_SWITCHOVER;
     role_supersede(role, a->chunk.state.id, has_handed_over ? ROLE_DEMOTED : ROLE_FENCED);
     role->is_paired |= has_handed_over;
-    if (has_handed_over) role->ap_ms = role->heard_ms; /* The successor began with these AP keys, so they stay. */
+    role->is_taking_over = has_handed_over;
+    if (has_handed_over) /* The successor began with these keys, so they stay until later ones are loaded. */
+        role->moment_ms = role->ap_ms = kv_client_wall_ms(a->link->client);
     enum kv_err err = role_write(a->link, row, kv_str(""));
     return err == KV_OK && !has_handed_over ? partitions_close(a->link, true) : err;
 }

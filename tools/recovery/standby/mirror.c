@@ -130,6 +130,7 @@ static enum standing standing_of(struct standby *s, const struct catalogs *c, co
     const struct kv_keyspace *source = by_name(c->sources, present->name);
     if (kv_keyspace_is_default(present)) return STANDING_CURRENT;
     if (keyspace_is_hidden(present)) return is_paired(role, present) ? STANDING_CURRENT : STANDING_LEFT_OVER;
+    if (role->state == ROLE_DEMOTED) return STANDING_CURRENT;
     if (present->mode != KV_MODE_AP) {
         bool fits = source != nullptr && source->mode == KV_MODE_CP && loader_fits(source, present);
         return fits || !role->is_replacing ? STANDING_CURRENT : STANDING_LEFT_OVER;
@@ -183,24 +184,43 @@ static enum kv_err configure(struct standby *s, const struct catalogs *c)
     return err;
 }
 
-static enum kv_err missing_create(struct standby *s, struct catalogs *c)
+/* Whether a source without a pair needs storage beside `namesake`, which may be NULL. A limit of values cannot be
+ * lowered, so storage whose limit was raised in a drill is replaced. */
+static bool needs_hidden(struct standby *s, const struct kv_keyspace *source, const struct kv_keyspace *namesake)
 {
+    const struct role *role = &s->row.role;
+    if (keyspace_is_hidden(source) || is_paired(role, namesake) || role->state == ROLE_DEMOTED) return true;
+    return namesake != nullptr && namesake->value_bytes_max > source->value_bytes_max &&
+           loader_fits(source, namesake) && archive_swaps_names(s->replay.link);
+}
+
+/* The storage is placed like the keyspace that it will replace, since the source's zones may be another site's. */
+static enum kv_err hidden_create(struct standby *s, struct catalogs *c, const struct kv_keyspace *source,
+                                 const struct kv_keyspace *namesake)
+{
+    char name[KV_NAME_BYTES_MAX + 1];
+    struct kv_keyspace wanted = *source;
+    enum kv_err err = archive_map_refresh(s->replay.link);
+    if (err == KV_OK && namesake != nullptr && loader_fits(source, namesake))
+        err = hidden_definition(s->replay.link, &c->arena, namesake, &wanted);
+    wanted.name = hidden_name(RESTORE_OF_STANDBY, source->id, name);
+    wanted.value_bytes_max = source->value_bytes_max;
+    return err == KV_OK ? s->ops->create(s, &wanted) : err;
+}
+
+static enum kv_err missing_create(struct standby *s, struct catalogs *c, bool *has_created)
+{
+    struct role *role = &s->row.role;
     enum kv_err err = KV_OK;
-    bool has_created = false;
     for (const struct kv_keyspace *k = c->sources.at; err == KV_OK && k < c->sources.at + c->sources.count; k++) {
-        char name[KV_NAME_BYTES_MAX + 1];
-        struct kv_keyspace wanted = *k;
         const struct kv_keyspace *namesake = by_name(c->present, k->name);
-        bool is_unpaired = k->mode == KV_MODE_CP && !has_pair(&s->row.role, k->id);
-        if (is_unpaired && (keyspace_is_hidden(k) || is_paired(&s->row.role, namesake)))
-            wanted.name = hidden_name(RESTORE_OF_STANDBY, k->id, name);
-        else if (namesake != nullptr || keyspace_is_hidden(k)) continue;
-        if (k->mode == KV_MODE_AP) s->row.role.ap_ms = 0;
-        err = s->ops->create(s, &wanted);
-        has_created = true;
+        bool hides = k->mode == KV_MODE_CP && !has_pair(role, k->id) && needs_hidden(s, k, namesake);
+        if (!hides && (namesake != nullptr || keyspace_is_hidden(k) || role->state == ROLE_DEMOTED)) continue;
+        if (k->mode == KV_MODE_AP) role->ap_ms = 0;
+        err = hides ? hidden_create(s, c, k, namesake) : s->ops->create(s, k);
+        *has_created = true;
     }
-    if (err == KV_OK && has_created) err = present_read(s, c);
-    return err == KV_OK && has_created ? renumber(s, c) : err;
+    return err == KV_OK && *has_created ? present_read(s, c) : err;
 }
 
 static enum kv_err pairs_add(struct standby *s, const struct catalogs *c, bool *has_changed)
@@ -245,12 +265,13 @@ static enum kv_err targets_add(struct standby *s, const struct catalogs *c)
     return err;
 }
 
-/* Keyspaces are changed without a fence, so the role is written first. That stops a process that has lost it. */
+/* Keyspaces are changed without a fence, so the role is written first. That stops a process that has lost it. A
+ * demoted cluster may still be promoted as it is, so it only gets hidden storage. */
 enum kv_err mirror_keyspaces(struct standby *s, bool *needs_base)
 {
     struct archive_link *l = s->replay.link;
     struct catalogs c = {};
-    bool has_changed = false;
+    bool has_changed = false, has_created = false, is_demoted = s->row.role.state == ROLE_DEMOTED;
     enum kv_err err = catalogs_read(s, &c);
     if (err == KV_OK) err = role_write(l, &s->row, kv_str(""));
     if (err == KV_OK) err = pairs_prune(s, &c, needs_base, &has_changed);
@@ -258,12 +279,13 @@ enum kv_err mirror_keyspaces(struct standby *s, bool *needs_base)
     if (has_changed) err = present_read(s, &c);
     if (err == KV_OK) err = leftovers_drop(s, &c, &has_changed);
     if (err == KV_OK && has_changed) err = present_read(s, &c);
-    if (err == KV_OK) err = renumber(s, &c);
-    if (err == KV_OK) err = missing_create(s, &c);
+    if (err == KV_OK && !is_demoted) err = renumber(s, &c);
+    if (err == KV_OK) err = missing_create(s, &c, &has_created);
+    if (err == KV_OK && !is_demoted && has_created) err = renumber(s, &c);
     if (err == KV_OK) err = pairs_add(s, &c, &has_changed);
-    if (err == KV_OK) s->row.role.is_replacing = false;
+    if (err == KV_OK && !is_demoted) s->row.role.is_replacing = false;
     if (err == KV_OK && has_changed) err = role_write(l, &s->row, kv_str(""));
-    if (err == KV_OK) err = configure(s, &c);
+    if (err == KV_OK && !is_demoted) err = configure(s, &c);
     if (err == KV_OK) err = targets_add(s, &c);
 free:
     kv_arena_free(&c.arena);
@@ -276,6 +298,16 @@ static const struct kv_keyspace *replaced_by(const struct catalogs *c, const str
     const struct kv_keyspace *source = by_id(c->sources, p->source);
     if (source == nullptr || !keyspace_is_hidden(by_id(c->present, p->id))) return nullptr;
     return p->is_hidden || p->is_staged ? nullptr : by_name(c->present, source->name);
+}
+
+static enum kv_err hidden_drop(struct standby *s, bool keeps_paired)
+{
+    struct catalogs c = {};
+    enum kv_err err = present_read(s, &c);
+    for (const struct kv_keyspace *k = c.present.at; err == KV_OK && k < c.present.at + c.present.count; k++)
+        if (keyspace_is_hidden(k) && !(keeps_paired && is_paired(&s->row.role, k))) err = s->ops->drop(s, k);
+    kv_arena_free(&c.arena);
+    return err;
 }
 
 static enum kv_err names_exchange(struct standby *s, const struct catalogs *c)
@@ -298,15 +330,18 @@ static enum kv_err names_exchange(struct standby *s, const struct catalogs *c)
         if (err == KV_OK)
             err = restore_call(staging.link, "FORGET", &(struct restore_record){.id = staging.record.id},
                                &staging.arena, &forgotten);
+        if (err == KV_OK) err = hidden_drop(s, true);
     }
     staging_close(&staging);
     return err;
 }
 
+/* A cluster that was demoted until this moment has had none of its named keyspaces changed yet. */
 enum kv_err mirror_names(struct standby *s)
 {
     struct catalogs c = {};
-    enum kv_err err = catalogs_read(s, &c);
+    enum kv_err err = s->row.role.is_replacing ? mirror_keyspaces(s, &(bool){false}) : KV_OK;
+    if (err == KV_OK) err = catalogs_read(s, &c);
     if (err == KV_OK) err = names_exchange(s, &c);
     kv_arena_free(&c.arena);
     return err;
@@ -314,12 +349,7 @@ enum kv_err mirror_names(struct standby *s)
 
 enum kv_err mirror_drop_hidden(struct standby *s)
 {
-    struct catalogs c = {};
-    enum kv_err err = present_read(s, &c);
-    for (uint32_t i = 0; err == KV_OK && i < c.present.count; i++)
-        if (keyspace_is_hidden(&c.present.at[i])) err = s->ops->drop(s, &c.present.at[i]);
-    kv_arena_free(&c.arena);
-    return err;
+    return hidden_drop(s, false);
 }
 
 bool mirror_is_named(struct standby *s, const struct role_pair *pair)

@@ -7,7 +7,7 @@
 /* Drops and creates keyspaces, and makes the CP ones the loader's targets. *needs_base: one must be made anew although
  * the source has it, so nothing more is done until the position is cleared. */
 enum kv_err mirror_keyspaces(struct standby *s, bool *needs_base);
-/* Follows the source's restores: gives each name to the storage that has it there, once that is whole here. */
+/* Gives each name to the storage that mirrors the source's keyspace of that name, once that is whole here. */
 enum kv_err mirror_names(struct standby *s);
 enum kv_err
 mirror_drop_hidden(struct standby *s); /* A promoted cluster has no use for the source's hidden keyspaces. */

@@ -16,14 +16,6 @@ static bool takes_any(const struct promotion *p)
     return p->kind == PROMOTION_FORCED || p->kind == PROMOTION_DRILL;
 }
 
-/* Puts text around the link's cause. */
-static enum kv_err explain(struct archive_link *l, enum kv_err err, const char *before, const char *after)
-{
-    char why[ARCHIVE_WHY_BYTES / 2];
-    (void)snprintf(why, sizeof why, "%.*s", (int)sizeof why - 1, l->why);
-    return err == KV_CLOSED ? err : archive_fail(l, err, "%s: %s%s", before, why, after);
-}
-
 /* ---- the old primary ---- */
 
 static const char *plain_refusal(enum primary_state state)
@@ -104,8 +96,9 @@ static enum kv_err mark(struct standby *s, struct promotion *p)
     if (err == KV_CLOSED) return err;
     if (err != KV_OK && p->kind == PROMOTION_PLAIN && s->row.role.state == ROLE_FOLLOWING && !l->lacks_right &&
         p->primary != PRIMARY_STOPPED)
-        return explain(l, KV_CONDITION, "nothing is promoted: the archive cannot be written, so the primary may run",
-                       "; next: repair the archive, or add --force if the primary is lost");
+        return archive_explain(l, KV_CONDITION,
+                               "nothing is promoted: the archive cannot be written, so the primary may run",
+                               "; next: repair the archive, or add --force if the primary is lost");
     if (err != KV_OK) (void)snprintf(p->unmarked, sizeof p->unmarked, "%s", l->why);
     return primary_fence(s, p);
 }
@@ -146,8 +139,8 @@ static enum kv_err catch_up(struct standby *s, struct promotion *p)
     if (p->unread[0] != '\0') return KV_OK;
     enum kv_err err = standby_catch_up(s);
     if (err == KV_OK || err == KV_CLOSED) return err;
-    if (!takes_any(p) && s->row.role.state == ROLE_FOLLOWING)
-        return explain(l, err, "nothing is promoted", "; --force promotes the moment that the standby holds");
+    if (!takes_any(p) && role_is_followed(&s->row.role))
+        return archive_explain(l, err, "nothing is promoted", "; --force promotes the moment that the standby holds");
     (void)snprintf(p->unread, sizeof p->unread, "%s", l->why);
     standby_close(s);
     return standby_claim(s);
@@ -241,7 +234,7 @@ static enum kv_err switch_over(struct standby *s, struct promotion *p)
     s->row.role.is_taking_over |= err == KV_OK;
     if (err == KV_OK) err = role_write(l, &s->row, kv_str(""));
     if (err == KV_OK) err = timeline_begin(s, p, offered);
-    return err == KV_OK ? KV_OK : explain(l, err, "no switchover", "");
+    return err == KV_OK ? KV_OK : archive_explain(l, err, "no switchover", "");
 }
 
 /* ---- the decision, and after ---- */
@@ -309,7 +302,8 @@ static enum kv_err finish(struct standby *s, struct promotion *p)
         if (p->tell_closed != nullptr) p->tell_closed(s, role->pairs[i].id);
         role->pairs[i] = role->pairs[--role->pair_count];
     }
-    if (err != KV_OK) return explain(l, err, "the promotion is decided, but not finished", "; next: run it again");
+    if (err != KV_OK)
+        return archive_explain(l, err, "the promotion is decided, but not finished", "; next: run it again");
     p->held_count = role->pair_count;
     if (p->held_count == 0) stage_put_removal(&changes);
     if (p->held_count == 0) role_leave_replay(role, ROLE_PRIMARY);
@@ -321,47 +315,6 @@ static enum kv_err finish(struct standby *s, struct promotion *p)
 }
 
 /* ---- by the cluster's role ---- */
-
-static enum kv_err standby_promote(struct standby *s, struct promotion *p)
-{
-    struct archive_link *l = s->replay.link;
-    struct role *role = &s->row.role;
-    bool is_marked = p->unread[0] == '\0' && standby_owns_timeline(s); /* by an earlier run */
-    bool is_open = role->state == ROLE_FOLLOWING && !is_marked;
-    if (is_open && p->unread[0] != '\0' && !takes_any(p))
-        return archive_fail(l, KV_CONDITION,
-                            "nothing is changed: %.500s; next: kvctl backup promote --force, for the moment that the "
-                            "standby holds",
-                            p->unread);
-    bool asks =
-        p->kind != PROMOTION_DRILL && role->state != ROLE_RELEASING && !(is_open && p->kind == PROMOTION_SWITCHOVER);
-    enum kv_err err = asks ? primary_check(s, p) : KV_OK;
-    if (err == KV_OK && is_open && p->kind == PROMOTION_PLAIN && p->primary != PRIMARY_STOPPED) err = growth_check(s);
-    if (err == KV_OK) err = standby_claim(s);
-    if (err != KV_OK) return err;
-    if (role->state == ROLE_RELEASING) {
-        if (!role->is_whole) err = standby_recall(s);
-        /* The role of 0.4.0 has no flags, so only the archive tells which keyspaces are hidden. */
-        for (struct role_pair *pair = role->pairs; s->has_begun && pair < role->pairs + role->pair_count; pair++)
-            if (!role->was_promoted) pair->is_hidden = replay_is_held(&s->replay, pair->source);
-        role->was_promoted = true;
-        return err == KV_OK ? finish(s, p) : err;
-    }
-    if (is_open && p->kind == PROMOTION_SWITCHOVER) {
-        err = switch_over(s, p);
-    } else {
-        if (role->state == ROLE_FOLLOWING || !role->is_whole) err = catch_up(s, p);
-        if (err == KV_OK) err = moment_require(s, p);
-        role->is_taking_over |= err == KV_OK && p->kind != PROMOTION_DRILL;
-        if (err == KV_OK) err = role_write(l, &s->row, kv_str(""));
-        if (err == KV_OK) err = mark(s, p);
-        if (err == KV_OK && role->state == ROLE_FOLLOWING && p->kind != PROMOTION_DRILL) err = catch_up(s, p);
-        if (err == KV_OK) err = moment_require(s, p);
-    }
-    if (err == KV_OK && (err = decide(s, p)) != KV_OK)
-        return explain(l, err, "the cluster does not take writes yet", "; next: run this again");
-    return err == KV_OK ? finish(s, p) : err;
-}
 
 /* The keys are the cluster's own, so only the role changes. The nodes then reopen their partitions. */
 static enum kv_err primary_resume(struct standby *s, struct promotion *p)
@@ -386,6 +339,7 @@ static enum kv_err primary_resume(struct standby *s, struct promotion *p)
     p->had_own_keys = true;
     enum kv_err err = primary_check(s, p);
     if (err == KV_OK) err = mark(s, p);
+    if (err == KV_OK) err = mirror_drop_hidden(s);
     role->is_drill = false;
     role->was_promoted = role->wants_archiver = true;
     role_leave_replay(role, ROLE_PRIMARY);
@@ -393,6 +347,48 @@ static enum kv_err primary_resume(struct standby *s, struct promotion *p)
     if (err == KV_OK) err = pairing_revoke(l);
     if (err == KV_OK) err = s->ops->spread_role(s);
     return err == KV_OK ? handover_await_partitions(l, true) : err;
+}
+
+static enum kv_err standby_promote(struct standby *s, struct promotion *p)
+{
+    struct archive_link *l = s->replay.link;
+    struct role *role = &s->row.role;
+    bool is_marked = p->unread[0] == '\0' && standby_owns_timeline(s); /* by an earlier run */
+    bool is_open = role_is_followed(role) && !is_marked;
+    if (is_open && p->unread[0] != '\0' && !takes_any(p))
+        return archive_fail(l, KV_CONDITION,
+                            "nothing is changed: %.500s; next: kvctl backup promote --force, for the moment that the "
+                            "standby holds",
+                            p->unread);
+    bool asks =
+        p->kind != PROMOTION_DRILL && role->state != ROLE_RELEASING && !(is_open && p->kind == PROMOTION_SWITCHOVER);
+    enum kv_err err = asks ? primary_check(s, p) : KV_OK;
+    if (err == KV_OK && is_open && p->kind == PROMOTION_PLAIN && p->primary != PRIMARY_STOPPED) err = growth_check(s);
+    if (err == KV_OK) err = standby_claim(s);
+    if (err != KV_OK) return err;
+    if (role->state == ROLE_RELEASING) {
+        if (!role->is_whole) err = standby_recall(s);
+        /* The role of 0.4.0 has no flags, so only the archive tells which keyspaces are hidden. */
+        for (struct role_pair *pair = role->pairs; s->has_begun && pair < role->pairs + role->pair_count; pair++)
+            if (!role->was_promoted) pair->is_hidden = replay_is_held(&s->replay, pair->source);
+        role->was_promoted = true;
+        return err == KV_OK ? finish(s, p) : err;
+    }
+    if (is_open && p->kind == PROMOTION_SWITCHOVER) {
+        err = switch_over(s, p);
+    } else {
+        if (role->state == ROLE_FOLLOWING || !role->is_whole) err = catch_up(s, p);
+        if (err == KV_OK && role->state == ROLE_DEMOTED) return primary_resume(s, p); /* Its base is not loaded. */
+        if (err == KV_OK) err = moment_require(s, p);
+        role->is_taking_over |= err == KV_OK && p->kind != PROMOTION_DRILL;
+        if (err == KV_OK) err = role_write(l, &s->row, kv_str(""));
+        if (err == KV_OK) err = mark(s, p);
+        if (err == KV_OK && role->state == ROLE_FOLLOWING && p->kind != PROMOTION_DRILL) err = catch_up(s, p);
+        if (err == KV_OK) err = moment_require(s, p);
+    }
+    if (err == KV_OK && (err = decide(s, p)) != KV_OK)
+        return archive_explain(l, err, "the cluster does not take writes yet", "; next: run this again");
+    return err == KV_OK ? finish(s, p) : err;
 }
 
 static bool is_becoming_standby(const struct standby *s)
@@ -465,7 +461,7 @@ static enum kv_err promote(struct standby *s, struct promotion *p)
     p->was_primary = role->state == ROLE_PRIMARY && (!role->is_drill || p->kind == PROMOTION_DRILL);
     p->moment_ms = role->state == ROLE_PRIMARY ? role->moment_ms : 0;
     if (p->was_primary) return has_archive && !standby_owns_timeline(s) ? mark_late(s, p) : fence_late(s, p);
-    if (!role_is_of_replay(role)) return primary_resume(s, p);
+    if (!role_is_of_replay(role) && !role_is_followed(role)) return primary_resume(s, p);
     err = standby_promote(s, p);
     bool is_refused = (err == KV_CONDITION || err == KV_CONFLICT) && p->timeline == 0 && !p->has_fenced;
     if (err != KV_OK && err != KV_CLOSED && r->loader.token != 0) claim_release(s, is_refused);

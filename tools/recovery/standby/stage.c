@@ -235,6 +235,19 @@ enum kv_err stage_adopt_copy(struct standby *s)
     return changes_write(s, &bytes);
 }
 
+/* Puts a row of the cluster's own catalog into the copy. The next moment then replaces it by the source's. */
+static enum kv_err own_row_copy(struct standby *s, const char *name, struct kv_buf *changes)
+{
+    struct kv_buf bytes = {};
+    enum kv_err err = fetch_catalog_row(s->replay.link, kv_str(name), &bytes);
+    if (err == KV_OK) {
+        copy_change_put(changes, kv_str(name), kv_buf_slice(&bytes));
+        changes->failed |= bytes.failed || !rows_set(&s->stage.copy, kv_str(name), kv_buf_slice(&bytes));
+    }
+    kv_buf_free(&bytes);
+    return err;
+}
+
 /* A cluster that has been archived has passed all its users on. So one that its new source lacks was removed there,
  * unless the source has never taken them. The two then go on keeping their users apart. */
 static enum kv_err users_give_up(struct standby *s, struct kv_buf *changes)
@@ -246,21 +259,14 @@ static enum kv_err users_give_up(struct standby *s, struct kv_buf *changes)
     enum kv_err err = archive_note_swap(l, ARCHIVE_NOTE_ARCHIVER, kv_str(""), nullptr, &bytes);
     bool was_archived =
         err == KV_OK && archive_report_decode(kv_buf_slice(&bytes), report) && report->note.moment_ms != 0;
-    kv_buf_clear(&bytes);
+    kv_buf_free(&bytes);
+    free(report);
     struct kv_slice note;
     struct role source;
     if (was_archived && s->users == USERS_AS_BEFORE &&
         replay_catalog_get(&s->replay, kv_str(ARCHIVE_NOTE_STANDBY), &note))
         s->row.role.omits_users = role_decode(note, &source) && source.omits_users;
-    was_archived &= !s->row.role.omits_users;
-    if (was_archived) err = fetch_catalog_row(l, kv_str(EXEC_ROW_ACCESS), &bytes);
-    if (was_archived && err == KV_OK) {
-        copy_change_put(changes, kv_str(EXEC_ROW_ACCESS), kv_buf_slice(&bytes));
-        changes->failed |= bytes.failed || !rows_set(&s->stage.copy, kv_str(EXEC_ROW_ACCESS), kv_buf_slice(&bytes));
-    }
-    kv_buf_free(&bytes);
-    free(report);
-    return err;
+    return was_archived && !s->row.role.omits_users ? own_row_copy(s, EXEC_ROW_ACCESS, changes) : err;
 }
 
 enum kv_err stage_reset(struct standby *s, bool is_new)
@@ -272,11 +278,8 @@ enum kv_err stage_reset(struct standby *s, bool is_new)
     for (struct role_pair *p = role->pairs; p < role->pairs + role->pair_count; p++)
         p->is_staged = p->is_behind = false;
     pieces_delete_put(&changes);
-    if (is_new) {
-        copy_change_put(&changes, kv_str(EXEC_ROW_FUNCTIONS), kv_str(""));
-        changes.failed |= !rows_set(&s->stage.copy, kv_str(EXEC_ROW_FUNCTIONS), kv_str(""));
-        if (!role->omits_users) err = users_give_up(s, &changes);
-    }
+    if (is_new) err = own_row_copy(s, EXEC_ROW_FUNCTIONS, &changes);
+    if (err == KV_OK && is_new && !role->omits_users) err = users_give_up(s, &changes);
     if (err == KV_OK) return changes_write(s, &changes);
     kv_buf_free(&changes);
     return err;
@@ -355,6 +358,7 @@ enum kv_err stage_commit(struct standby *s)
     }
     role->piece_count = s->stage.piece_count;
     role->is_whole = true;
+    if (role->state == ROLE_DEMOTED) role->state = ROLE_FOLLOWING;
     role->generation = r->base.generation;
     role->position = replay_position(r);
     if (r->last > role->anchor.sequence) role->anchor = (struct role_anchor){r->last, r->last_hash};

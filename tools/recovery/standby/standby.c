@@ -113,7 +113,7 @@ static enum kv_err role_renew(struct replay *r)
 {
     struct standby *s = container_of(r, struct standby, replay);
     uint64_t now_ms = kv_client_wall_ms(r->link->client), heard_ms = s->row.role.heard_ms;
-    if (s->row.role.state != ROLE_FOLLOWING || (now_ms >= heard_ms && now_ms < heard_ms + RENEW_MS)) return KV_OK;
+    if (!role_is_followed(&s->row.role) || (now_ms >= heard_ms && now_ms < heard_ms + RENEW_MS)) return KV_OK;
     return role_write(r->link, &s->row, kv_str(""));
 }
 
@@ -194,10 +194,25 @@ static enum kv_err pairing_renew(struct standby *s, bool waits)
     return err == KV_OK ? pairing_store(l, &s->pairing, &s->row) : err;
 }
 
+/* A cluster that has handed over reports that there is no primary, until its successor has published its addresses or
+ * has run an archiver. */
+static enum kv_err successor_watch(struct standby *s)
+{
+    struct archive_link *l = s->replay.link;
+    struct role *role = &s->row.role;
+    const struct archive_state *head = &s->replay.chunk.state;
+    if (role->state != ROLE_DEMOTED || !role->is_taking_over) return KV_OK;
+    enum kv_err err = pairing_refresh(l, &s->pairing, head->timeline);
+    if (err != KV_OK || (!s->pairing.is_current && head->generation == head->fork_generation)) return err;
+    role->is_taking_over = false;
+    return role_write(l, &s->row, kv_str(""));
+}
+
 /* ---- moments ---- */
 
-/* The cluster becomes read-only, and is not promotable until the base is loaded. It keeps a keyspace that the base
- * omits, of which it may have the last copy. */
+/* A cluster that has handed over stays demoted with its keys, and the base goes into hidden storage. Any other becomes
+ * read-only, and is not promotable until the base is loaded. It keeps a keyspace that the base omits, of which it may
+ * have the last copy. */
 static enum kv_err reload_begin(struct standby *s)
 {
     struct archive_link *l = s->replay.link;
@@ -212,10 +227,13 @@ static enum kv_err reload_begin(struct standby *s)
         p->is_stale = has_rows && s->wanted_timeline == 0 && replay_omits(&s->replay, p->source);
     }
     memcpy(role->id, s->id, sizeof role->id);
-    role->state = ROLE_FOLLOWING;
+    if (role->state != ROLE_DEMOTED || role->moment_ms == 0 || !archive_swaps_names(l)) {
+        role->state = ROLE_FOLLOWING;
+        role->moment_ms = 0;
+    }
     role->is_replacing |= is_new;
+    role->is_taking_over &= !is_new;
     role->is_whole = role->is_drill = false;
-    role->moment_ms = 0;
     role->generation = s->replay.base.generation;
     s->replay.loader.has_met_successor = false;
     err = stage_reset(s, is_new);
@@ -245,8 +263,13 @@ static enum kv_err changes_load_directly(struct standby *s, bool is_first)
 {
     struct loader *l = &s->replay.loader;
     enum kv_err err = is_first ? loader_announce(l, HOLD_LOADING) : KV_OK;
+    bool keeps_keys = s->row.role.state == ROLE_DEMOTED;
+    if (err == KV_OK && !keeps_keys) err = mirror_names(s); /* Keys that are given up make room first. */
     l->is_loading = true;
     if (err == KV_OK) err = changes_load(s);
+    if (err == KV_NO_SPACE && keeps_keys)
+        return archive_explain(l->link, err, "the base does not fit beside the cluster's former keys",
+                               "; next: free some room, or give those keys up with kvctl backup demote");
     return err == KV_OK ? loader_announce(l, HOLD_READABLE) : err;
 }
 
@@ -304,6 +327,7 @@ enum kv_err standby_step(struct standby *s)
     if (!s->row.role.is_claimed && is_half_promoted(s))
         return archive_fail(s->replay.link, KV_BUSY, "a promotion was interrupted");
     enum kv_err err = role_renew(&s->replay);
+    if (err == KV_OK && !s->row.role.is_claimed) err = successor_watch(s);
     if (err == KV_OK) err = pairing_renew(s, false);
     if (err == KV_OK) err = stage_retry(s);
     if (err == KV_OK) err = is_first ? begin(s, &moment_ms) : replay_look_ahead(&s->replay, &moment_ms, &has_ended);
@@ -381,9 +405,14 @@ static enum kv_err follower_admit(struct standby *s, enum standby_intent intent)
     return intent == STANDBY_BEGINS ? newcomer_admit(l) : archive_fail(l, KV_CONDITION, "the cluster is no standby");
 }
 
+static bool has_owner(const struct role *role)
+{
+    return role_is_of_replay(role) || role_is_followed(role);
+}
+
 static enum kv_err promoter_admit(struct standby *s)
 {
-    if (role_is_of_replay(&s->row.role)) return KV_OK;
+    if (has_owner(&s->row.role)) return KV_OK;
     return archive_fail(s->replay.link, KV_CONDITION, "the cluster is no standby");
 }
 
@@ -399,12 +428,12 @@ static enum kv_err take_over(struct standby *s, bool claims, enum standby_intent
         if (err != KV_OK) return err;
         s->row.role.is_claimed = claims;
         s->row.role.was_claimed = false;
-        s->row.role.is_taking_over &= claims;
+        s->row.role.is_taking_over &= claims || s->row.role.state == ROLE_DEMOTED;
         if (s->users != USERS_AS_BEFORE) s->row.role.omits_users = s->users == USERS_OMITTED;
-        if (role_is_of_replay(&s->row.role)) err = role_write(l, &s->row, kv_str(""));
+        if (has_owner(&s->row.role)) err = role_write(l, &s->row, kv_str(""));
     }
     if (err == KV_OK) err = loader_open(&s->replay.loader);
-    if (err == KV_OK && role_is_of_replay(&s->row.role)) err = role_write(l, &s->row, kv_str(""));
+    if (err == KV_OK && has_owner(&s->row.role)) err = role_write(l, &s->row, kv_str(""));
     if (err == KV_OK) err = stage_open(s);
     if (err == KV_OK && !claims) err = pairing_open(l, &s->pairing);
     s->pairing_ms = 0;
@@ -461,7 +490,7 @@ enum kv_err standby_await_turn(struct archive_link *l)
     enum kv_err err = KV_OK;
     for (bool runs = true; err == KV_OK && runs;) {
         err = role_read(l, &row);
-        if (err != KV_OK || role->state != ROLE_FOLLOWING || role->is_claimed || role->was_claimed) break;
+        if (err != KV_OK || !role_is_followed(role) || role->is_claimed || role->was_claimed) break;
         err = owner_check(l, role, ROLE_SILENCE_MS, &runs);
         if (err == KV_OK && runs) err = archive_pause(l, TURN_POLL_MS);
     }

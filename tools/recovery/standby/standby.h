@@ -88,6 +88,7 @@ enum kv_err standby_await_turn(struct archive_link *l);
 /* Makes the follower load a base again, if the cluster is a standby. */
 enum kv_err standby_request_base(struct archive_link *l, bool *is_standby);
 
-/* Gives the cluster's keys up, so that it may follow the archive. Nothing is deleted before a follower loads a base. */
+/* Gives the cluster's keys up, so that it may follow the archive. Nothing is deleted before a follower loads a base.
+ * After a switchover, this makes the follower load its base in place of the keys, and not beside them. */
 enum kv_err standby_demote(struct archive_link *l);
 #endif

@@ -170,6 +170,14 @@ static void check_role(const struct examination *e, const struct role *role)
     struct archive_note note = {.heard_ms = role->heard_ms, .moment_ms = role->moment_ms};
     struct finding f = finding_of(FINDING_STANDBY_BEHIND, NULL, 0);
     bool is_abandoned = !role->is_claimed || age_ms(e, role->heard_ms) >= FINDING_GRACE_MS;
+    if (role->is_taking_over && role->state == ROLE_DEMOTED) {
+        if (age_ms(e, role->moment_ms) < FINDING_GRACE_MS) return;
+        f = finding_of(FINDING_NO_PRIMARY, nullptr, 0);
+        finding_append(f.text, "the cluster has handed over, and has not heard that the other site takes writes");
+        finding_report(e, &f, "Run kvctl doctor at the other site. If that takes writes, check that this runs here",
+                       "kvctl backup restore DEST --follow");
+        return;
+    }
     if (role->is_taking_over && is_abandoned &&
         (role->state != ROLE_RELEASING || role->is_claimed || role->was_claimed)) {
         f = finding_of(FINDING_NO_PRIMARY, nullptr, 0);

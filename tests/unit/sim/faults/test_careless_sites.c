@@ -9,7 +9,8 @@
  * (4) A drill changes nothing for the primary, and its end brings back the standby's users and settings.
  * (5) The standby has the primary's users and settings, or with --no-users only ever its own.
  * (6) An interrupted switchover ends with one primary by itself.
- * (7) An empty destination gets no new archive, and is a critical finding. */
+ * (7) An empty destination gets no new archive, and is a critical finding.
+ * (8) The former primary of a switchover can be promoted at any time, even without the archive. */
 #include <stdio.h>
 #include <ucontext.h>
 
@@ -983,6 +984,32 @@ START_TEST(a_promoted_cluster_begins_no_archive_by_itself)
 }
 END_TEST
 
+/* (6). The command and the follower die once the standby has accepted, so only the old site's processes run. */
+START_TEST(the_old_site_reports_an_unfinished_switchover)
+{
+    world_begin(1);
+    struct site *old = world.primary, *next = other(old);
+    struct process stalled = {};
+    process_start(&stalled, next, promotion_main);
+    stalled.promotion.kind = PROMOTION_SWITCHOVER;
+    WORLD_UNTIL((process_turn(&stalled), role_of(next).state == ROLE_SETTLING))
+    next->follower.is_killed = stalled.is_killed = true;
+    WORLD_UNTIL((process_turn(&stalled), !stalled.is_running && !next->follower.is_running))
+    next->follower.start_ns = UINT64_MAX;
+    WORLD_UNTIL(role_of(old).state == ROLE_DEMOTED)
+    world_run(ROLE_SILENCE_MS);
+    ck_assert(has_finding(old, FINDING_NO_PRIMARY));
+    archiver_stop(next);
+    ck_assert_int_eq(promote(next, PROMOTION_SWITCHOVER, 0), KV_OK);
+    WORLD_UNTIL(!has_finding(old, FINDING_NO_PRIMARY))
+    next->follower.start_ns = next->archiver.start_ns = 0;
+    world.primary = next;
+    free(stalled.stack);
+    primary_check();
+    world_end();
+}
+END_TEST
+
 static uint32_t keyspace_count(const struct site *s)
 {
     uint32_t count;
@@ -990,6 +1017,33 @@ static uint32_t keyspace_count(const struct site *s)
     (void)keyspaces_all(cluster_worker(s->cluster, 1), &count, &version);
     return count;
 }
+
+/* (8). The new primary is lost while the old one loads its base, and mostly the archive is lost with it. */
+START_TEST(a_standby_that_reloads_can_be_promoted)
+{
+    world_begin((uint64_t)_i);
+    struct site *old = world.primary, *next = other(old);
+    world_run(1000);
+    ck_assert_int_eq(promote(next, PROMOTION_SWITCHOVER, 0), KV_OK);
+    WORLD_UNTIL(role_of(old).state == ROLE_DEMOTED)
+    old->follower.start_ns = UINT64_MAX;
+    uint32_t archived = world.write_count;
+    world_run(4000);
+    old->follower.start_ns = 0;
+    WORLD_UNTIL(role_of(old).pair_count > 0)
+    if (_i % 4 == 3) WORLD_UNTIL(role_of(old).is_whole)
+    if (_i % 2 == 1) world_run(draw(_i % 4 == 3 ? 10 : 60));
+    processes_end();
+    world.is_archive_lost = _i % 4 != 2;
+    promote_twice(old, PROMOTION_FORCED);
+    writes_check(old, world.is_archive_lost ? old : nullptr, archived);
+    uint64_t since_ns = sim_now_ns(sim);
+    world.is_quiet = false;
+    WORLD_UNTIL(old->written_ns > since_ns)
+    ck_assert_uint_eq(keyspace_count(old), 1);
+    world_end();
+}
+END_TEST
 
 /* ---- a restore at the primary ---- */
 
@@ -1116,6 +1170,8 @@ int main(void)
     tcase_add_test(c, a_repeated_promotion_fences_the_old_primary);
     tcase_add_test(c, a_restarted_archiver_answers_a_switchover);
     tcase_add_loop_test(c, a_promoted_cluster_begins_no_archive_by_itself, 0, 2);
+    tcase_add_test(c, the_old_site_reports_an_unfinished_switchover);
+    tcase_add_loop_test(c, a_standby_that_reloads_can_be_promoted, 0, unit_sized(4, 24));
     tcase_add_loop_test(c, a_promotion_in_a_swap_gives_a_whole_keyspace, 0, unit_sized(5, 30));
     suite_add_tcase(suite, c);
     return unit_finish(suite);
