@@ -277,9 +277,6 @@ def a_drill_leaves_the_primary_alone():
     assert connect("far").set("trial", 1) and connect("c").set("real", 1) and sentinel_master() == "c"
     assert services["far"].wait(60) == 4 and services["c"].poll() is None
     assert "promoted for a drill" in run("far", "doctor").stdout
-    for name in "default", "erased":
-        kvctl("far", "keyspace", "alter", name, "--max-value", "256MiB")
-        assert connect("far", name).setrange("far", 200 << 20, "x")
     kvctl("far", "backup", "restore", DEST, "--follow", "--force", code=4, says="was promoted")
     kvctl("far", "backup", "demote", DEST, code=4, says="--force")
     kvctl("c", "backup", "demote", DEST, "--force", code=4, says="is the archive's primary")
@@ -287,8 +284,6 @@ def a_drill_leaves_the_primary_alone():
     serve("far", "backup", "restore", DEST, "--follow")
     follows("far", "c")
     assert connect("far").mget("trial", "real") == [None, b"1"]
-    for name in "default", "erased":
-        assert show("far", name).get("max_value_bytes", 0) < 256 << 20
 
 
 def a_forced_promotion_fences_the_primary():
@@ -593,6 +588,23 @@ def a_follower_spares_a_protected_keyspace():
     follows("far", "c")
 
 
+def a_drill_keeps_no_limit_and_a_follower_keeps_its_zones():
+    serve("far", "backup", "restore", DEST, "--follow", "--zones", "us")
+    kvctl("c", "keyspace", "create", "first", "--partition", "hash:1")
+    until("the first keyspace", lambda: "first" in keyspaces("far"))
+    follows("far", "c")
+    stop("far")
+    kvctl("far", "backup", "promote", DEST, "--drill")
+    kvctl("far", "keyspace", "alter", "bank", "--max-value", "8MiB")
+    assert connect("far", "bank").set("large", bytes(2 << 20))
+    kvctl("far", "backup", "demote", DEST, "--force")
+    kvctl("c", "keyspace", "create", "second", "--partition", "hash:1")
+    serve("far", "backup", "restore", DEST, "--follow")
+    follows("far", "c")
+    assert show("far", "bank")["max_value_bytes"] == 1 << 20 and connect("far", "bank").dbsize() == 0
+    assert show("far", "first")["zones"] == show("far", "second")["zones"] == ["us"]
+
+
 def findings(site):
     return {each["check"]: each for each in json.loads(run(site, "doctor", "-o", "json").stdout)["findings"]}
 
@@ -649,6 +661,7 @@ def a_promotion_fences_without_the_archiver():
 
 def pairing():
     step(a_follower_spares_a_protected_keyspace)
+    step(a_drill_keeps_no_limit_and_a_follower_keeps_its_zones)
     step(a_deleted_ap_backup_is_replaced)
     step(a_switchover_keeps_a_spare_and_closes_subscribers)
     step(a_deleted_archive_is_critical)

@@ -3,10 +3,13 @@
 #include <unistd.h>
 
 #include "client/base/text.h"
+#include "tools/kvctl/keyspace/zones.h"
+#include "tools/recovery/archive/fetch.h"
 #include "tools/recovery/commands/standby_job.h"
 
 enum { STEP_MS = 250, WAIT_MS = 1000, RETRY_MS = 2000, PATIENCE_MS = 60000, STOP_SECONDS = 2 };
 enum { AP_FIRST_POLL_MS = 2000, AP_POLL_MS = 15000 };
+#define ROW_ZONES ARCHIVE_ROLE_ROWS "zones" /* It holds the text of the last --zones. */
 
 /* Such a failure may pass, if the cluster was only out of reach. */
 enum kv_err standby_job_result(struct standby_job *j, int code)
@@ -26,6 +29,27 @@ static enum kv_err role_spread(struct standby *s)
     struct standby_job *j = container_of(s, struct standby_job, standby);
     (void)session_await_role(j->session, false);
     return KV_OK;
+}
+
+/* Sets j->zones, which may borrow from `stored`. */
+static int zones_recall(struct standby_job *j, struct kv_buf *stored)
+{
+    j->zones = args_get(j->args, "zones");
+    if (j->zones != nullptr)
+        return zones_parse(j->session->k, j->zones, &(struct kv_keyspace){}) ? EXIT_OK : EXIT_USAGE;
+    enum kv_err err = fetch_catalog_row(&j->session->link, kv_str(ROW_ZONES), stored);
+    if (err != KV_OK) return session_fail(j->session, err);
+    kv_buf_append_u8(stored, '\0');
+    if (stored->size > 1) j->zones = (const char *)stored->data;
+    return stored->failed ? EXIT_INTERNAL : EXIT_OK;
+}
+
+static enum kv_err zones_store(struct standby_job *j)
+{
+    struct kv_buf change = {};
+    if (args_get(j->args, "zones") == nullptr) return KV_OK;
+    role_change_put(&change, ROW_ZONES, kv_str(j->zones));
+    return role_write_changes(&j->session->link, &j->standby.row, &change);
 }
 
 int standby_job_run(struct session *s, const struct args *a, int (*work)(struct standby_job *j))
@@ -57,9 +81,12 @@ int standby_job_run(struct session *s, const struct args *a, int (*work)(struct 
     if (args_get(a, "no-users") != nullptr) j->standby.users = USERS_OMITTED;
     j->standby.replay.link = j->standby.replay.loader.link = &s->link;
     j->standby.replay.loader.patience_ms = PATIENCE_MS;
+    struct kv_buf zones = {};
     int code = session_connect(s);
+    if (code == EXIT_OK) code = zones_recall(j, &zones);
     if (code == EXIT_OK) code = work(j);
     standby_close(&j->standby);
+    kv_buf_free(&zones);
     free(j);
     return code;
 }
@@ -143,6 +170,7 @@ static enum kv_err steps_run(struct standby_job *j)
         err = standby->has_begun ? step_run(standby) : standby_step(standby);
         lease_release(lease);
         if (role->ap_ms != ap_before_ms) j->ap_poll_ms = 0;
+        if (err == KV_OK && standby->has_begun && !has_told) err = zones_store(j);
         if (err == KV_OK) err = ap_follow(j);
         if (err != KV_OK) break;
         if (standby->has_begun && (standby->has_reloaded || !has_told) && !s->k->quiet)

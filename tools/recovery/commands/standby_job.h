@@ -8,6 +8,7 @@ struct standby_job {
     struct standby standby;
     struct session *session;
     const struct args *args;
+    const char *zones;                          /* --zones, as given now or to an earlier follower; NULL: never */
     int code;                                   /* of a failure that has been explained */
     bool needs_ap;                              /* A promotion fails unless the newest AP backup is loaded. */
     uint64_t configure_ms, ap_poll_ms;          /* when these are next tried */

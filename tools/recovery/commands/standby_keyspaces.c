@@ -86,7 +86,7 @@ static int definition_fit(struct standby_job *j, const struct kv_keyspace *sourc
     struct kvctl *k = j->session->k;
     struct kv_keyspace model = *source;
     uint32_t nodes = 0;
-    if (!zones_parse(k, args_get(j->args, "zones"), &model)) return EXIT_USAGE;
+    if (!zones_parse(k, j->zones, &model)) return EXIT_USAGE;
     int code = nodes_count(k, &model, &nodes);
     if (code == EXIT_OK) *out = restore_definition(&model, nodes);
     return code;
@@ -166,7 +166,7 @@ static int definition_alter(struct standby_job *j, const struct kv_keyspace *sou
     struct kvctl *k = j->session->k;
     struct kv_keyspace wanted = *present, asked = *source;
     uint64_t retention_ms = source->idempotency_retention_ms;
-    if (!zones_parse(k, args_get(j->args, "zones"), &asked)) return EXIT_USAGE;
+    if (!zones_parse(k, j->zones, &asked)) return EXIT_USAGE;
     if (kv_keyspace_is_default(present) && present->replicas == 0 && asked.zone_count > 0)
         return default_place(j, source, present);
     if (retention_ms == 0 || retention_ms == present->idempotency_retention_ms) return EXIT_OK;

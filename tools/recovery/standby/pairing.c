@@ -8,7 +8,6 @@
 #include "client/base/text.h"
 #include "client/wire/feed.h"
 #include "server/commands/catalog/exec_access.h"
-#include "server/commands/txn/txn_step.h"
 #include "server/core/access_table.h"
 #include "server/core/keys.h"
 #include "tools/recovery/archive/chunk.h"
@@ -246,14 +245,10 @@ enum kv_err pairing_enroll(struct archive_link *l, struct pairing *p, uint32_t t
 enum kv_err pairing_store(struct archive_link *l, struct pairing *p, struct role_row *row)
 {
     struct kv_buf change = {};
-    struct kv_key key;
     if (p->is_stored) return KV_OK;
-    archive_note_key(ARCHIVE_ROLE_PAIRING, &key);
-    struct store_row stored = {.class = STORE_DATA, .key = kv_key_slice(&key), .value = kv_buf_slice(&p->bytes)};
-    txn_change_put(&change, &(struct store_op){.kind = STORE_PUT, .row = stored});
-    enum kv_err err = change.failed ? out_of_memory(l) : role_write(l, row, kv_buf_slice(&change));
+    role_change_put(&change, ARCHIVE_ROLE_PAIRING, kv_buf_slice(&p->bytes));
+    enum kv_err err = role_write_changes(l, row, &change);
     p->is_stored = err == KV_OK;
-    kv_buf_free(&change);
     return err;
 }
 

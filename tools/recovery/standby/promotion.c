@@ -308,10 +308,7 @@ static enum kv_err finish(struct standby *s, struct promotion *p)
     if (p->held_count == 0) stage_put_removal(&changes);
     if (p->held_count == 0) role_leave_replay(role, ROLE_PRIMARY);
     role->is_claimed = false;
-    err = changes.failed ? archive_fail(l, KV_NO_MEMORY, "out of memory")
-                         : role_write(l, &s->row, kv_buf_slice(&changes));
-    kv_buf_free(&changes);
-    return err;
+    return role_write_changes(l, &s->row, &changes);
 }
 
 /* ---- by the cluster's role ---- */

@@ -1,5 +1,7 @@
 #include "tools/recovery/standby/role_row.h"
 
+#include "server/commands/txn/txn_step.h"
+
 enum { RETRY_MS = 100, PATIENCE_MS = 60000 };
 
 enum kv_err role_read(struct archive_link *l, struct role_row *row)
@@ -36,6 +38,22 @@ enum kv_err role_write(struct archive_link *l, struct role_row *row, struct kv_s
         c.reply = (struct kv_buf){};
     }
     archive_call_free(&c);
+    return err;
+}
+
+void role_change_put(struct kv_buf *changes, const char *name, struct kv_slice payload)
+{
+    struct kv_key key;
+    archive_note_key(name, &key);
+    struct store_row row = {.class = STORE_DATA, .key = kv_key_slice(&key), .value = payload};
+    txn_change_put(changes, &(struct store_op){.kind = payload.size > 0 ? STORE_PUT : STORE_DELETE, .row = row});
+}
+
+enum kv_err role_write_changes(struct archive_link *l, struct role_row *row, struct kv_buf *changes)
+{
+    enum kv_err err =
+        changes->failed ? archive_fail(l, KV_NO_MEMORY, "out of memory") : role_write(l, row, kv_buf_slice(changes));
+    kv_buf_free(changes);
     return err;
 }
 

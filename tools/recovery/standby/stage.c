@@ -30,14 +30,6 @@ static enum kv_err malformed(struct standby *s)
     return archive_fail(s->replay.link, KV_MALFORMED, "the standby's staged changes do not parse");
 }
 
-static void change_put(struct kv_buf *out, const char *name, struct kv_slice payload)
-{
-    struct kv_key key;
-    archive_note_key(name, &key);
-    txn_change_put(out, &(struct store_op){.kind = payload.size > 0 ? STORE_PUT : STORE_DELETE,
-                                           .row = {.class = STORE_DATA, .key = kv_key_slice(&key), .value = payload}});
-}
-
 static void range_delete_put(struct kv_buf *out, const char *from, const char *to)
 {
     struct kv_key keys[2];
@@ -58,14 +50,6 @@ void stage_put_removal(struct kv_buf *changes)
     range_delete_put(changes, ARCHIVE_ROLE_COPY, ARCHIVE_ROLE_COPY EXEC_ROW_ACCESS);
     range_delete_put(changes, ARCHIVE_ROLE_COPY EXEC_ROW_ACCESS "!", ARCHIVE_ROLE_COPY "~");
     pieces_delete_put(changes);
-}
-
-/* Writes the role with these changes, and frees them. */
-static enum kv_err changes_write(struct standby *s, struct kv_buf *changes)
-{
-    enum kv_err err = changes->failed ? out_of_memory(s) : role_write(s->replay.link, &s->row, kv_buf_slice(changes));
-    kv_buf_free(changes);
-    return err;
 }
 
 /* ---- the copy of the catalog ---- */
@@ -103,7 +87,7 @@ static void copy_change_put(struct kv_buf *out, struct kv_slice name, struct kv_
     char own[NAME_BYTES];
     struct kv_buf scratch = {};
     (void)snprintf(own, sizeof own, ARCHIVE_ROLE_COPY "%.*s", (int)name.size, (const char *)name.data);
-    change_put(out, own, copy_form(name, payload, &scratch));
+    role_change_put(out, own, copy_form(name, payload, &scratch));
     out->failed |= scratch.failed;
     kv_buf_free(&scratch);
 }
@@ -232,7 +216,7 @@ enum kv_err stage_adopt_copy(struct standby *s)
     s->replay.moment_ms = s->row.role.moment_ms;
     s->needs_users = true;
     users_put(s, &bytes);
-    return changes_write(s, &bytes);
+    return role_write_changes(s->replay.link, &s->row, &bytes);
 }
 
 /* Puts a row of the cluster's own catalog into the copy. The next moment then replaces it by the source's. */
@@ -280,7 +264,7 @@ enum kv_err stage_reset(struct standby *s, bool is_new)
     pieces_delete_put(&changes);
     if (is_new) err = own_row_copy(s, EXEC_ROW_FUNCTIONS, &changes);
     if (err == KV_OK && is_new && !role->omits_users) err = users_give_up(s, &changes);
-    if (err == KV_OK) return changes_write(s, &changes);
+    if (err == KV_OK) return role_write_changes(s->replay.link, &s->row, &changes);
     kv_buf_free(&changes);
     return err;
 }
@@ -296,7 +280,7 @@ static void piece_put(struct standby *s, size_t size, struct kv_buf *changes)
 {
     char name[NAME_BYTES];
     piece_name(s->stage.piece_count++, name);
-    change_put(changes, name, kv_slice(kv_buf_slice(&s->stage.changes).data, size));
+    role_change_put(changes, name, kv_slice(kv_buf_slice(&s->stage.changes).data, size));
     kv_buf_free(&s->stage.last);
     kv_buf_append(&s->stage.last, kv_buf_slice(&s->stage.changes).data, size);
     kv_buf_consume(&s->stage.changes, size);
@@ -309,7 +293,7 @@ static enum kv_err pieces_store(struct loader *l)
     while (err == KV_OK && s->stage.changes.size > STAGE_PIECE_BYTES) {
         struct kv_buf changes = {};
         piece_put(s, STAGE_PIECE_BYTES, &changes);
-        err = changes_write(s, &changes);
+        err = role_write_changes(s->replay.link, &s->row, &changes);
     }
     return err;
 }
@@ -364,7 +348,7 @@ enum kv_err stage_commit(struct standby *s)
     if (r->last > role->anchor.sequence) role->anchor = (struct role_anchor){r->last, r->last_hash};
     role->keyspace_next = r->keyspace_next;
     role->moment_ms = r->moment_ms;
-    return changes_write(s, &changes);
+    return role_write_changes(s->replay.link, &s->row, &changes);
 }
 
 /* ---- applying ---- */
@@ -413,7 +397,8 @@ static enum kv_err pieces_send(struct standby *s, uint32_t first, struct kv_buf 
             err = archive_fail(l->link, KV_CONDITION, "another process has taken the standby over");
         if (err == KV_OK) err = stream_take(s, &stream, copied);
         if (err == KV_OK) err = loader_relieve(l);
-        if (err == KV_OK && copied != nullptr && copied->size > STAGE_PIECE_BYTES) err = changes_write(s, copied);
+        if (err == KV_OK && copied != nullptr && copied->size > STAGE_PIECE_BYTES)
+            err = role_write_changes(s->replay.link, &s->row, copied);
     }
     if (err == KV_OK && stream.size > 0) err = malformed(s);
     kv_buf_free(&stream);
@@ -462,7 +447,7 @@ static enum kv_err progress_write(struct standby *s, struct kv_buf *changes)
         role->piece_count = role->applied_count = 0;
         pieces_delete_put(changes);
     }
-    return changes_write(s, changes);
+    return role_write_changes(s->replay.link, &s->row, changes);
 }
 
 enum kv_err stage_apply(struct standby *s)
