@@ -2,7 +2,6 @@
 
 #include <stdio.h>
 
-#include "client/base/endian.h"
 #include "client/base/text.h"
 #include "client/wire/resp.h"
 #include "server/backup/archive/archive.h"
@@ -52,14 +51,6 @@ static const struct kv_keyspace *swept(const struct swap *s, const struct restor
     return k != nullptr && (k->id == p->target || k->id == p->source) && !stays_closed ? k : nullptr;
 }
 
-static void bound_set(struct kv_key *key, uint32_t keyspace, struct kv_slice suffix)
-{
-    if (suffix.size == 0) return;
-    be32_put(key->bytes, keyspace);
-    memcpy(key->bytes + sizeof keyspace, suffix.data, suffix.size);
-    key->size = (uint16_t)(sizeof keyspace + suffix.size);
-}
-
 static uint32_t highest_version_epoch(const struct worker *w, uint32_t keyspace)
 {
     const struct partition *p;
@@ -82,10 +73,7 @@ static void ranges_make(struct swap *s, const struct restore_record *r)
         struct sweep_range range = {.part = i, .has_feed = k->feed_ms != 0, .may_skip = r->phase == RESTORE_OPENING};
         struct kv_key end;
         range.version_epoch = highest_version_epoch(s->w, r->parts[i].target) + HOLD_EPOCHS_AHEAD;
-        kv_key_start(k->kind, k->id, &range.from);
-        kv_key_end(k->kind, k->id, &end);
-        bound_set(&range.from, k->id, r->parts[i].from);
-        bound_set(&end, k->id, r->parts[i].to);
+        restore_part_bounds(&r->parts[i], k, &range.from, &end);
         for (; kv_slice_cmp(kv_key_slice(&range.from), kv_key_slice(&end)) < 0; range.from = range.to) {
             const struct partition *p = map_find(s->w, kv_key_slice(&range.from));
             range.to = p != nullptr ? map_descriptor(p)->to : end;

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "client/base/endian.h"
 #include "client/base/text.h"
 #include "client/wire/feed.h"
 #include "storage/store/store.h"
@@ -27,6 +28,23 @@ static void part_decode(struct kv_feed_input *in, struct restore_part *p)
     p->name = kv_feed_get_bytes(in, KV_NAME_BYTES_MAX);
     p->from = kv_feed_get_bytes(in, KV_KEY_BYTES_MAX - sizeof(uint32_t));
     p->to = kv_feed_get_bytes(in, KV_KEY_BYTES_MAX - sizeof(uint32_t));
+}
+
+static void bound_set(struct kv_key *key, uint32_t keyspace, struct kv_slice suffix)
+{
+    if (suffix.size == 0) return;
+    be32_put(key->bytes, keyspace);
+    memcpy(key->bytes + sizeof keyspace, suffix.data, suffix.size);
+    key->size = (uint16_t)(sizeof keyspace + suffix.size);
+}
+
+void restore_part_bounds(const struct restore_part *p, const struct kv_keyspace *k, struct kv_key *from,
+                         struct kv_key *to)
+{
+    kv_key_start(k->kind, k->id, from);
+    kv_key_end(k->kind, k->id, to);
+    bound_set(from, k->id, p->from);
+    bound_set(to, k->id, p->to);
 }
 
 void restore_record_encode(const struct restore_record *r, struct kv_buf *out)

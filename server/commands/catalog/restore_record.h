@@ -72,6 +72,10 @@ struct restore_part { /* a keyspace; below feature level 7 also a range of a CP 
     uint8_t eviction;
 };
 
+/* Finds the part's range in the keyspace `k`. */
+void restore_part_bounds(const struct restore_part *p, const struct kv_keyspace *k, struct kv_key *from,
+                         struct kv_key *to);
+
 struct restore_record {
     uint32_t id;
     uint32_t undoes, undone_by; /* ids of other restores; 0: none */

@@ -329,7 +329,7 @@ static void ledger_check(struct process *p, uint64_t moment_ms)
 static enum kv_err replay_run(struct archiving *a, struct replay *r, uint64_t moment_ms)
 {
     enum kv_err err = loader_announce(&r->loader, HOLD_LOADING);
-    if (err == KV_OK) err = loader_clear(&r->loader, r->loader.targets);
+    if (err == KV_OK) loader_clear(&r->loader, r->loader.targets);
     if (err == KV_OK) err = replay_load(r);
     while (err == KV_OK && r->moment_ms < moment_ms) {
         uint64_t next_ms = workload_below(a->x, 3) == 0 ? moment_ms : moment_draw(a, r->moment_ms, moment_ms);

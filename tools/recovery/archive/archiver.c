@@ -22,11 +22,6 @@ static uint64_t wall_ms(const struct archiver *a)
     return env_wall_ms(kv_client_env(a->link->client));
 }
 
-static enum kv_err out_of_memory(struct archiver *a)
-{
-    return archive_fail(a->link, KV_NO_MEMORY, "out of memory");
-}
-
 uint64_t archiver_lag_after_ms(const struct archiver *a)
 {
     return a->options.lag_after_ms != 0 ? a->options.lag_after_ms : ARCHIVE_LAG_AFTER_MS;
@@ -54,7 +49,7 @@ static enum kv_err event_write(struct archiver *a, const struct archive_keyspace
 static enum kv_err restore_events_write(struct archiver *a)
 {
     struct archive_event e;
-    enum kv_err err = a->restore_events.failed ? out_of_memory(a) : KV_OK;
+    enum kv_err err = a->restore_events.failed ? archive_no_memory(a->link) : KV_OK;
     for (size_t at = 0; err == KV_OK && at < a->restore_events.size; at += sizeof e) {
         memcpy(&e, a->restore_events.data + at, sizeof e);
         err = event_store(a, &e);
@@ -123,7 +118,7 @@ static enum kv_err chunk_write(struct archiver *a)
     memcpy(c->state.previous, c->hash, sizeof c->hash);
     c->cursors = kv_buf_slice(&cursors);
     c->frames = kv_buf_slice(&a->frames);
-    if (err == KV_OK) err = cursors.failed || a->frames.failed ? out_of_memory(a) : chunk_store(a);
+    if (err == KV_OK) err = cursors.failed || a->frames.failed ? archive_no_memory(a->link) : chunk_store(a);
     if (err == KV_OK && a->cursors.count == 0) err = archive_chunk_confirm(a->link, c);
     if (err == KV_OK) stored_note(a);
     a->has_failed |= err != KV_OK;
@@ -199,7 +194,7 @@ static enum kv_err generation_begin(struct archiver *a)
     s->complete_ms = s->lags.count = 0;
     err = chunk_write(a);
     struct archive_keyspace *catalog = err == KV_OK ? archive_keyspace_add(&a->cursors) : NULL;
-    if (catalog == NULL) return err == KV_OK ? out_of_memory(a) : err;
+    if (catalog == NULL) return err == KV_OK ? archive_no_memory(a->link) : err;
     err = fetch_discover(a, catalog, false);
     if (err != KV_OK) archive_keyspace_remove(&a->cursors, 0);
     return err;
@@ -250,7 +245,7 @@ static enum kv_err keyspace_open(struct archiver *a, struct archive_keyspace *k)
     archive_keyspace_clear(k);
     struct archive_cursor *whole = archive_cursor_insert(k, 0);
     a->has_failed |= whole == NULL;
-    if (whole == NULL) return out_of_memory(a);
+    if (whole == NULL) return archive_no_memory(a->link);
     kv_key_start(k->kind, k->id, &whole->from);
     kv_key_end(k->kind, k->id, &whole->to);
     return err;
@@ -280,7 +275,7 @@ static enum kv_err keyspace_found(struct archiver *a, const struct kv_keyspace *
     if (!is_new) name_take(k, found);
     if (!is_new && archive_keyspace_is_omitted(k)) return probes ? keyspace_probe(a, k) : KV_OK;
     if (!is_new && !archive_keyspace_is_pending(k)) return KV_OK;
-    if (is_new && (k = archive_keyspace_add(&a->cursors)) == NULL) return out_of_memory(a);
+    if (is_new && (k = archive_keyspace_add(&a->cursors)) == NULL) return archive_no_memory(a->link);
     k->id = found->id;
     k->kind = found->kind;
     name_take(k, found);

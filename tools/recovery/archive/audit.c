@@ -284,7 +284,7 @@ enum kv_err archive_survey(struct archive_link *l, struct archive_state *s, uint
     *damaged = 0;
     if (s->base_count == 0) return KV_OK;
     struct survey *v = calloc(1, sizeof *v);
-    if (v == NULL) return archive_fail(l, KV_NO_MEMORY, "out of memory");
+    if (v == NULL) return archive_no_memory(l);
     v->link = l;
     v->state = s;
     v->expected = s->bases[0].first;

@@ -167,7 +167,7 @@ enum kv_err archive_chunk_seal(struct archive_link *l, struct archive_chunk *c)
     kv_buf_append_slice(&c->bytes, c->frames);
     hash_of(kv_buf_slice(&c->bytes), c->hash);
     kv_buf_append(&c->bytes, c->hash, sizeof c->hash);
-    return c->bytes.failed ? archive_fail(l, KV_NO_MEMORY, "out of memory") : KV_OK;
+    return c->bytes.failed ? archive_no_memory(l) : KV_OK;
 }
 
 enum kv_err archive_chunk_create(struct archive_link *l, const struct archive_chunk *sealed)

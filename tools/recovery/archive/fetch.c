@@ -39,14 +39,13 @@ static enum kv_err page_of(struct archive_link *l, const struct archive_call *c,
         return archive_fail(l, c->err, "the cluster has not kept all changes since the last round (archive.backlog)");
     if (c->err == KV_CONDITION) return KV_UNAVAILABLE; /* one partition keeps no stream, and the others go on */
     if (c->err != KV_OK || archive_page_decode(kv_buf_slice(&c->reply), out)) return c->err;
-    return archive_fail(l, KV_MALFORMED, "a node's reply does not parse");
+    return archive_bad_reply(l);
 }
 
 /* The page borrows from the call. */
 static enum kv_err page_read(struct archive_link *l, struct archive_call *c, struct archive_page *out)
 {
-    enum kv_err err = archive_calls_run(l, c, 1);
-    return err == KV_OK ? page_of(l, c, out) : err;
+    return archive_call_run(l, c) == KV_CLOSED ? KV_CLOSED : page_of(l, c, out);
 }
 
 enum kv_err fetch_generation(struct archive_link *l, uint32_t *generation)
@@ -89,7 +88,7 @@ enum kv_err fetch_partition(struct archive_link *l, struct kv_key *key, struct f
     call_set(&c, KV_OP_ARCHIVEREAD, kv_key_slice(key), (struct archive_position){});
     enum kv_err err = page_read(l, &c, &page);
     if (err == KV_OK && (page.to.size > sizeof key->bytes || kv_slice_cmp(page.to, kv_key_slice(key)) <= 0))
-        err = archive_fail(l, KV_MALFORMED, "a node's reply does not parse");
+        err = archive_bad_reply(l);
     out->is_closed = err == KV_OK && page.epoch == HOLD_LOADING;
     out->version_epoch = page.bytes.size == sizeof(uint32_t) ? le32_get(page.bytes.data) : 0;
     if (err == KV_OK) archive_key_set(key, page.to);
@@ -113,11 +112,11 @@ enum kv_err fetch_count_closed(struct archive_link *l, const struct kv_keyspace 
     return err;
 }
 
-enum kv_err fetch_rows(struct archive_link *l, enum store_class class, struct kv_range range,
+enum kv_err fetch_rows(struct archive_link *l, enum store_class class, struct kv_range range, uint32_t patience_ms,
                        enum kv_err (*each)(void *context, const struct store_row *row), void *context)
 {
     struct archive_position p = {.epoch = class, .offset = ARCHIVE_SCAN_ANY_GENERATION};
-    struct archive_call c = {0};
+    struct archive_call c = {.patience_ms = patience_ms};
     struct element_key from;
     enum kv_err err = KV_OK;
     element_key_set(&from, range.from);
@@ -126,7 +125,7 @@ enum kv_err fetch_rows(struct archive_link *l, enum store_class class, struct kv
         scan_set(&c, (struct kv_range){element_key_slice(&from), range.to}, p);
         err = page_read(l, &c, &page);
         if (err == KV_OK && (page.from.size > STORE_KEY_BYTES_MAX || kv_slice_cmp(page.from, c.args[0]) <= 0))
-            err = archive_fail(l, KV_MALFORMED, "a node's reply does not parse");
+            err = archive_bad_reply(l);
         for (struct store_op op; err == KV_OK && txn_change_next(&page.bytes, &op);) err = each(context, &op.row);
         if (err == KV_OK) element_key_set(&from, page.from);
     }
@@ -155,7 +154,7 @@ enum kv_err fetch_catalog_rows(struct archive_link *l, struct kv_range names,
     enum kv_err err = kv_key_encode(&kv_key_rule_system, names.from, &start);
     if (err == KV_OK) err = kv_key_encode(&kv_key_rule_system, names.to, &end);
     assert(err == KV_OK);
-    return fetch_rows(l, STORE_DATA, (struct kv_range){kv_key_slice(&start), kv_key_slice(&end)}, catalog_row_take,
+    return fetch_rows(l, STORE_DATA, (struct kv_range){kv_key_slice(&start), kv_key_slice(&end)}, 0, catalog_row_take,
                       &(struct catalog_reader){each, context});
 }
 
@@ -191,7 +190,7 @@ enum kv_err fetch_discover(struct archiver *a, struct archive_keyspace *k, bool 
         if (err == KV_OK && must_be_empty && page.origin != ARCHIVE_BEGAN_EMPTY)
             err = archive_fail(l, KV_CURSOR_EXPIRED, "keyspace %s had keys before its changes were kept", k->name);
         struct archive_cursor *cursor = err == KV_OK ? archive_cursor_insert(k, k->count) : NULL;
-        if (err == KV_OK && cursor == NULL) err = archive_fail(l, KV_NO_MEMORY, "out of memory");
+        if (err == KV_OK && cursor == NULL) err = archive_no_memory(l);
         if (cursor == NULL) break;
         cursor->from = key;
         cursor->epoch = page.epoch;
@@ -260,7 +259,7 @@ static enum kv_err page_take(struct archiver *a, struct archive_keyspace *k, uin
 {
     struct archive_cursor *c = &k->cursors[index];
     kv_buf_append_slice(&c->partial, page->bytes);
-    if (c->partial.failed) return archive_fail(a->link, KV_NO_MEMORY, "out of memory");
+    if (c->partial.failed) return archive_no_memory(a->link);
     struct kv_slice rest = kv_buf_slice(&c->partial);
     const uint8_t *unwritten = rest.data, *start = rest.data;
     for (struct archive_record r; archive_record_next(&rest, &r); start = rest.data) {
@@ -282,7 +281,7 @@ static enum kv_err page_take(struct archiver *a, struct archive_keyspace *k, uin
     c->clock_ms = archive_time_ms(page->clock);
     c->is_at_head = true;
     if (page->epoch == 0 || archive_cursor_follow(k, index, page)) return KV_OK;
-    return archive_fail(a->link, KV_NO_MEMORY, "out of memory");
+    return archive_no_memory(a->link);
 }
 
 struct window {
@@ -341,7 +340,7 @@ static enum kv_err pass_run(struct archiver *a, struct window *w, uint32_t first
 enum kv_err fetch_streams(struct archiver *a, uint32_t first, uint32_t end)
 {
     struct window *w = calloc(1, sizeof *w);
-    if (w == NULL) return archive_fail(a->link, KV_NO_MEMORY, "out of memory");
+    if (w == NULL) return archive_no_memory(a->link);
     bool has_asked = false;
     for (uint32_t i = first; i < end; i++)
         a->cursors.keyspaces[i].is_unavailable = archive_keyspace_is_pending(&a->cursors.keyspaces[i]);
@@ -410,8 +409,7 @@ enum kv_err fetch_page(struct archiver *a)
     if (a->scan.is_restart && k->id != KV_KEYSPACE_SYSTEM) p.epoch = STORE_LOCKS;
     scan_set(&c, (struct kv_range){element_key_slice(&a->scan.from), kv_key_slice(&end)}, p);
     enum kv_err err = page_read(a->link, &c, &page);
-    if (err == KV_OK && page.from.size > STORE_KEY_BYTES_MAX)
-        err = archive_fail(a->link, KV_MALFORMED, "a node's reply does not parse");
+    if (err == KV_OK && page.from.size > STORE_KEY_BYTES_MAX) err = archive_bad_reply(a->link);
     if (err == KV_OK) {
         if (page.epoch != 0) hold_put(a, k->id, (struct kv_range){c.args[0], page.from});
         struct kv_buf scratch = {};

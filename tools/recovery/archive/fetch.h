@@ -9,7 +9,7 @@ struct archiver;
 enum kv_err fetch_generation(struct archive_link *l, uint32_t *generation); /* of partition 0 */
 enum kv_err fetch_sync_one(struct archive_link *l, struct kv_slice key, uint32_t generation);
 /* Calls `each` with every row of one class in a range of encoded keys, until it fails. */
-enum kv_err fetch_rows(struct archive_link *l, enum store_class class, struct kv_range range,
+enum kv_err fetch_rows(struct archive_link *l, enum store_class class, struct kv_range range, uint32_t patience_ms,
                        enum kv_err (*each)(void *context, const struct store_row *row), void *context);
 /* Appends the value of a row of partition 0 to `out`, if there is such a row. It works in any generation. */
 enum kv_err fetch_catalog_row(struct archive_link *l, struct kv_slice name, struct kv_buf *out);

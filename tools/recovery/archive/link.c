@@ -13,6 +13,16 @@ enum kv_err archive_fail(struct archive_link *l, enum kv_err err, const char *fo
     return err;
 }
 
+enum kv_err archive_no_memory(struct archive_link *l)
+{
+    return archive_fail(l, KV_NO_MEMORY, "out of memory");
+}
+
+enum kv_err archive_bad_reply(struct archive_link *l)
+{
+    return archive_fail(l, KV_MALFORMED, "a node's reply does not parse");
+}
+
 enum kv_err archive_explain(struct archive_link *l, enum kv_err err, const char *before, const char *after)
 {
     char why[ARCHIVE_WHY_BYTES / 2];
@@ -56,7 +66,7 @@ static void call_done(struct kv_call *call)
     c->err = err == KV_CLOSED || err == KV_CORRUPT ? KV_UNAVAILABLE : err;
     kv_buf_clear(&c->reply);
     if (err == KV_OK) kv_buf_append_slice(&c->reply, call->result.value);
-    if (c->reply.failed) c->err = archive_fail(c->link, KV_NO_MEMORY, "out of memory");
+    if (c->reply.failed) c->err = archive_no_memory(c->link);
     else if (err != KV_OK) (void)archive_fail(c->link, err, "%s", call->result.text);
 }
 
@@ -70,7 +80,7 @@ enum kv_err archive_calls_run(struct archive_link *l, struct archive_call *calls
         c->link = l;
         c->is_open = !c->own.failed;
         if (c->is_open) kv_client_call(l->client, &c->call);
-        else c->err = archive_fail(l, KV_NO_MEMORY, "out of memory");
+        else c->err = archive_no_memory(l);
     }
     bool goes_on = true;
     for (struct archive_call *c = calls; c < end; c++) {
@@ -84,8 +94,13 @@ enum kv_err archive_calls_run(struct archive_link *l, struct archive_call *calls
 
 enum kv_err archive_call_run(struct archive_link *l, struct archive_call *call)
 {
-    enum kv_err err = archive_calls_run(l, call, 1);
-    return err != KV_OK ? err : call->err;
+    enum { RETRY_MS = 100 };
+    for (uint64_t until_ms = archive_now_ms(l) + call->patience_ms;;) {
+        enum kv_err err = archive_calls_run(l, call, 1);
+        if (err != KV_OK) return err;
+        if (!archive_is_transient(call->err) || archive_now_ms(l) >= until_ms) return call->err;
+        if ((err = archive_pause(l, RETRY_MS)) != KV_OK) return err;
+    }
 }
 
 void archive_call_free(struct archive_call *call)

@@ -5,7 +5,7 @@
 
 /* What an archiver and a replay need of the world: a cluster, and a store of objects. Their functions block, and put
  * the cause of an error into `why`. KV_CLOSED means that `turn` asked them to stop. */
-enum { ARCHIVE_WHY_BYTES = 1024 };
+enum { ARCHIVE_WHY_BYTES = 1024, ARCHIVE_PATIENCE_MS = 60000 /* for a partition that does not answer */ };
 
 enum archive_store_call : uint8_t { ARCHIVE_STORE_GET, ARCHIVE_STORE_LIST, ARCHIVE_STORE_REMOVE };
 
@@ -49,6 +49,8 @@ struct archive_link {
 };
 enum kv_err archive_fail(struct archive_link *l, enum kv_err err, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+enum kv_err archive_no_memory(struct archive_link *l);
+enum kv_err archive_bad_reply(struct archive_link *l); /* KV_MALFORMED */
 /* Puts text around the cause of `err`, and returns that. */
 enum kv_err archive_explain(struct archive_link *l, enum kv_err err, const char *before, const char *after);
 /* Waiting, or another node, may help. */
@@ -64,6 +66,7 @@ struct archive_call {
     enum kv_op op;
     struct kv_slice args[5];
     uint32_t arg_count, timeout_ms;
+    uint32_t patience_ms; /* For so long, archive_call_run() repeats it after a transient error. */
     struct kv_buf own; /* for the caller's arguments */
     /* out */
     enum kv_err err;

@@ -11,7 +11,7 @@ enum {
     WINDOW = 32,
     RANGE_BYTES = 512 << 10, /* from which a round is sent, as from QUEUE_BYTES in all */
     QUEUE_BYTES = 8 << 20,
-    RANGE_BYTES_MAX = 8 << 20, /* but for a single change */
+    RANGE_BYTES_MAX = 8 << 20, /* but for a single change. A larger element is sent in halves. */
     RETRY_MS = 100,
     NO_BUCKET = UINT16_MAX
 };
@@ -21,11 +21,6 @@ struct loader_range {
     struct kv_key next; /* in a round: the keys before it are done */
     struct kv_buf changes;
 };
-
-static enum kv_err out_of_memory(struct loader *l)
-{
-    return archive_fail(l->link, KV_NO_MEMORY, "out of memory");
-}
 
 enum kv_err loader_open(struct loader *l)
 {
@@ -65,22 +60,20 @@ static bool ranges_make(struct loader *l, struct loader_target *t)
 {
     const struct kv_map_info *map = kv_client_map(l->link->client);
     uint32_t partitions = map == NULL ? 0 : map->partition_count, count = 1;
-    struct kv_key end;
     for (uint32_t i = 0; i < partitions; i++) count += map->partitions[i].keyspace == t->id;
     ranges_free(t);
     t->ranges = calloc(count, sizeof *t->ranges);
     if (t->ranges == NULL) return false;
-    kv_key_start(t->kind, t->id, &t->ranges[t->range_count++].from);
-    kv_key_end(t->kind, t->id, &end);
+    t->ranges[t->range_count++].from = t->from;
     for (uint32_t i = 0; i < partitions; i++) {
         struct kv_slice from = map->partitions[i].from;
-        if (map->partitions[i].keyspace == t->id && kv_slice_cmp(from, kv_key_slice(&t->ranges[0].from)) > 0 &&
-            kv_slice_cmp(from, kv_key_slice(&end)) < 0)
+        if (map->partitions[i].keyspace == t->id && kv_slice_cmp(from, kv_key_slice(&t->from)) > 0 &&
+            kv_slice_cmp(from, kv_key_slice(&t->to)) < 0)
             archive_key_set(&t->ranges[t->range_count++].from, from);
     }
     qsort(t->ranges, t->range_count, sizeof *t->ranges, range_order);
     for (uint32_t i = 0; i < t->range_count; i++)
-        t->ranges[i].to = i + 1 < t->range_count ? t->ranges[i + 1].from : end;
+        t->ranges[i].to = i + 1 < t->range_count ? t->ranges[i + 1].from : t->to;
     return true;
 }
 
@@ -90,7 +83,7 @@ static enum kv_err ranges_renew(struct loader *l)
     enum kv_err err = archive_map_refresh(l->link);
     if (archive_is_transient(err)) err = KV_OK;
     for (uint32_t i = 0; err == KV_OK && i < l->target_count; i++)
-        if (!ranges_make(l, &l->targets[i])) err = out_of_memory(l);
+        if (!ranges_make(l, &l->targets[i])) err = archive_no_memory(l->link);
     return err;
 }
 
@@ -119,23 +112,31 @@ static bool buckets_make(struct loader_target *t, const struct kv_key_rule *sour
     return true;
 }
 
-static enum kv_err target_add(struct loader *l, const struct kv_keyspace *source, const struct kv_keyspace *target)
+enum kv_err loader_add_range(struct loader *l, const struct kv_keyspace *source, const struct kv_keyspace *target,
+                             struct kv_range range)
 {
     enum kv_err err = loader_flush(l);
     if (err != KV_OK) return err;
     struct loader_target *all = realloc(l->targets, (l->target_count + 1) * sizeof *all);
-    if (all == NULL) return out_of_memory(l);
+    if (all == NULL) return archive_no_memory(l->link);
     l->targets = all;
     struct loader_target *t = &all[l->target_count++];
     *t = (struct loader_target){.source = source->id, .id = target->id, .kind = source->kind};
-    if (t->kind == KV_KEY_LIST && !buckets_make(t, &source->rule, &target->rule)) return out_of_memory(l);
-    return ranges_renew(l);
+    archive_key_set(&t->from, range.from);
+    archive_key_set(&t->to, range.to);
+    if (t->kind == KV_KEY_LIST && !buckets_make(t, &source->rule, &target->rule)) return archive_no_memory(l->link);
+    return ranges_make(l, t) ? KV_OK : archive_no_memory(l->link);
 }
 
 enum kv_err loader_add_target(struct loader *l, const struct kv_keyspace *source, const struct kv_keyspace *target)
 {
-    assert(loader_fits(source, target));
-    return target_add(l, source, target);
+    struct kv_key from, to;
+    assert(source == target || loader_fits(source, target));
+    kv_key_start(target->kind, target->id, &from);
+    kv_key_end(target->kind, target->id, &to);
+    enum kv_err err = archive_map_refresh(l->link);
+    if (err != KV_OK && !archive_is_transient(err)) return err;
+    return loader_add_range(l, source, target, (struct kv_range){kv_key_slice(&from), kv_key_slice(&to)});
 }
 
 struct loader_target *loader_target(const struct loader *l, uint32_t source)
@@ -195,7 +196,7 @@ static enum kv_err window_run(struct loader *l, struct round *r)
             successor_skip(l, range);
             err = KV_OK;
         } else if (err == KV_OK && (end.size > KV_KEY_BYTES_MAX || kv_slice_cmp(end, r->calls[i].args[0]) <= 0)) {
-            err = archive_fail(l->link, KV_MALFORMED, "a node's reply does not parse");
+            err = archive_bad_reply(l->link);
         } else if (err == KV_OK) {
             archive_key_set(&range->next, end);
             bool is_split = !kv_slice_eq(end, kv_key_slice(&range->to));
@@ -224,7 +225,7 @@ static enum kv_err pass_run(struct loader *l, struct round *r)
             c->args[3] = kv_buf_slice(&at->changes);
             c->args[4] = kv_slice(r->digits[2], kv_format_i64(l->version_epoch, r->digits[2]));
             c->arg_count = l->version_epoch != 0 ? 5 : 4;
-            if (at->changes.failed) err = out_of_memory(l);
+            if (at->changes.failed) err = archive_no_memory(l->link);
             else if (r->count == WINDOW) err = window_run(l, r);
         }
     return err == KV_OK ? window_run(l, r) : err;
@@ -240,7 +241,7 @@ static void unfinished_skip(struct loader *l)
 static enum kv_err round_run(struct loader *l, enum hold_state state, bool reaches_all)
 {
     struct round *r = calloc(1, sizeof *r);
-    if (r == NULL) return out_of_memory(l);
+    if (r == NULL) return archive_no_memory(l->link);
     int64_t token = (int64_t)(++l->token * HOLD_STATES);
     r->holds[0] = kv_slice(r->digits[0], kv_format_i64(token + state, r->digits[0]));
     r->holds[1] = kv_slice(r->digits[1], kv_format_i64(token + HOLD_LOADING, r->digits[1]));
@@ -248,7 +249,8 @@ static enum kv_err round_run(struct loader *l, enum hold_state state, bool reach
         for (struct loader_range *at = t->ranges; at < t->ranges + t->range_count; at++)
             at->next =
                 !t->is_skipped && (reaches_all || at->changes.size > 0 || at->changes.failed) ? at->from : at->to;
-    uint64_t until_ms = archive_now_ms(l->link) + (l->absence_ms != 0 ? l->absence_ms : l->patience_ms);
+    uint32_t patience_ms = l->patience_ms != 0 ? l->patience_ms : ARCHIVE_PATIENCE_MS;
+    uint64_t until_ms = archive_now_ms(l->link) + (l->absence_ms != 0 ? l->absence_ms : patience_ms);
     enum kv_err err;
     while ((err = pass_run(l, r)) == KV_OK && r->has_rest) {
         if (r->waits == KV_OK) continue;
@@ -287,7 +289,7 @@ enum kv_err loader_announce(struct loader *l, enum hold_state state)
 enum kv_err loader_mark(struct loader *l, const struct kv_keyspace *k, enum hold_state state)
 {
     assert(l->target_count == 0);
-    enum kv_err err = target_add(l, k, k);
+    enum kv_err err = loader_add_target(l, k, k);
     if (err == KV_OK) err = round_run(l, state, true);
     if (l->target_count > 0) loader_remove_target(l, k->id);
     return err;
@@ -349,18 +351,36 @@ static void own_queue(struct loader *l, struct loader_target *t, const struct st
     }
 }
 
-static enum kv_err room_make(struct loader *l, const struct store_op *op)
+static enum kv_err room_make(struct loader *l)
 {
-    if (l->range_bytes_max == 0 || l->range_bytes_max + op->row.value.size <= RANGE_BYTES_MAX) return KV_OK;
     l->is_loading = true;
     return loader_flush(l);
 }
 
+/* The whole element might not fit into a log entry. Its second half continues the stored row. */
+static enum kv_err halves_put(struct loader *l, struct loader_target *t, struct store_op half)
+{
+    uint8_t offset[sizeof(uint32_t)];
+    struct kv_slice whole = half.row.value;
+    half.row.value.size /= 2;
+    own_queue(l, t, &half);
+    enum kv_err err = room_make(l);
+    le32_put(offset, (uint32_t)half.row.value.size);
+    half.row.sub = kv_slice(offset, sizeof offset);
+    half.row.value = kv_slice(whole.data + half.row.value.size, whole.size - half.row.value.size);
+    if (err == KV_OK) own_queue(l, t, &half);
+    return err;
+}
+
 enum kv_err loader_put_own(struct loader *l, struct loader_target *t, const struct store_op *op)
 {
-    enum kv_err err = room_make(l, op);
-    if (err == KV_OK) own_queue(l, t, op);
-    return err;
+    size_t size = op->row.value.size;
+    enum kv_err err = l->range_bytes_max > 0 && l->range_bytes_max + size > RANGE_BYTES_MAX ? room_make(l) : KV_OK;
+    if (err != KV_OK) return err;
+    if (op->row.class == STORE_ELEMENTS && size > RANGE_BYTES_MAX && l->diverted == nullptr)
+        return halves_put(l, t, *op);
+    own_queue(l, t, op);
+    return KV_OK;
 }
 
 /* The buckets of a range need not be neighbours here. Its keys have this cluster's id already. */
@@ -406,29 +426,21 @@ enum kv_err loader_put(struct loader *l, struct loader_target *t, const struct s
     if (is_range ? !is_key(own.range.from) || !is_key(own.range.to)
                  : !is_key(own.row.key) || (t->buckets != NULL && !has_bucket(t, own.row.key)))
         return archive_fail(l->link, KV_CORRUPT, "a key of the archive is malformed");
-    enum kv_err err = room_make(l, op);
-    if (err != KV_OK) return err;
-    l->rows++;
     if (!is_range) {
         own.row.key = rekey(t, own.row.key, keys[0]);
         if (t->buckets != NULL) be16_put(keys[0] + sizeof t->id, t->buckets[kv_key_slot(op->row.key)]);
-        own_queue(l, t, &own);
-        return KV_OK;
+        return loader_put_own(l, t, &own);
     }
     own.range = (struct kv_range){rekey(t, own.range.from, keys[0]), rekey(t, own.range.to, keys[1])};
     (t->buckets != NULL ? buckets_queue : own_queue)(l, t, &own);
     return KV_OK;
 }
 
-enum kv_err loader_clear(struct loader *l, struct loader_target *t)
+/* The successor of a lost partition requires its whole range in one deletion, so this does not go by buckets. */
+void loader_clear(struct loader *l, struct loader_target *t)
 {
     static const enum store_class classes[] = {STORE_DATA, STORE_ELEMENTS, STORE_DEDUP};
-    struct kv_key start;
-    enum kv_err err = KV_OK;
-    kv_key_start(t->kind, t->source, &start);
-    for (size_t i = 0; err == KV_OK && i < sizeof classes / sizeof classes[0]; i++) {
-        struct store_op op = {.kind = STORE_DELETE_RANGE, .row.class = classes[i], .range.from = kv_key_slice(&start)};
-        err = loader_put(l, t, &op);
-    }
-    return err;
+    struct kv_range all = {kv_key_slice(&t->from), kv_key_slice(&t->to)};
+    for (size_t i = 0; i < sizeof classes / sizeof classes[0]; i++)
+        own_queue(l, t, &(struct store_op){.kind = STORE_DELETE_RANGE, .row.class = classes[i], .range = all});
 }

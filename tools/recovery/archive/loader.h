@@ -12,6 +12,7 @@ struct loader_target {
     bool is_hidden; /* it stays in HOLD_LOADING, whatever state the others get */
     bool is_skipped;   /* Rounds leave it out, and drop its changes. */
     bool has_diverted; /* One of its changes has gone into loader.diverted. */
+    struct kv_key from, to; /* These bound the keys that it takes, and are this cluster's. */
     /* private */
     uint16_t *buckets; /* of a list keyspace: its own for each of the archive's */
     uint32_t bucket_count;
@@ -22,7 +23,7 @@ struct loader_target {
 struct loader {
     /* in */
     struct archive_link *link;
-    uint32_t patience_ms; /* for a partition that does not answer */
+    uint32_t patience_ms; /* for a partition that does not answer; 0: ARCHIVE_PATIENCE_MS */
     uint32_t absence_ms;  /* If this is set, a target that does not answer for so long is skipped instead of failing. */
     uint32_t version_epoch; /* If this is set, the partitions' versions get at least this epoch. That needs level 7. */
     /* If `diverted` is set, changes are appended to it with this cluster's keys, and are not sent. */
@@ -31,7 +32,7 @@ struct loader {
     /* out */
     struct loader_target *targets;
     uint32_t target_count;
-    uint64_t rows, bytes;
+    uint64_t bytes;
     bool is_loading; /* keys may be incomplete, so their partitions are to refuse reads */
     bool has_met_successor; /* A target was skipped because one of its partitions has been given up. */
     /* private */
@@ -45,13 +46,16 @@ void loader_close(struct loader *l);
 /* Whether both give every key the same place, but for the numbers of their buckets. */
 bool loader_fits(const struct kv_keyspace *source, const struct kv_keyspace *target);
 enum kv_err loader_add_target(struct loader *l, const struct kv_keyspace *source, const struct kv_keyspace *target);
+/* Adds a target that is only a range of the keyspace. The ranges of one keyspace must not overlap. */
+enum kv_err loader_add_range(struct loader *l, const struct kv_keyspace *source, const struct kv_keyspace *target,
+                             struct kv_range range);
 void loader_remove_target(struct loader *l, uint32_t source);
 struct loader_target *loader_target(const struct loader *l, uint32_t source); /* NULL: none */
 
 /* Queues a change, whose keys are the archive's. It sends the queue only if it must, and then sets `is_loading`. */
 enum kv_err loader_put(struct loader *l, struct loader_target *t, const struct store_op *op);
 enum kv_err loader_put_own(struct loader *l, struct loader_target *t, const struct store_op *op); /* a diverted one */
-enum kv_err loader_clear(struct loader *l, struct loader_target *t); /* queues the deletion of all its rows */
+void loader_clear(struct loader *l, struct loader_target *t); /* queues the deletion of all its rows */
 /* Call these between records. The first sends the queue if it is long. */
 enum kv_err loader_relieve(struct loader *l);
 enum kv_err loader_flush(struct loader *l);

@@ -17,7 +17,7 @@ uint64_t archive_idle_due_ms(const struct archive_chunk *stored, uint64_t before
 static enum kv_err pause_find(struct archive_link *l, uint64_t newest, uint64_t *pause_ms)
 {
     struct archive_chunk *c = calloc(1, sizeof *c);
-    if (c == NULL) return archive_fail(l, KV_NO_MEMORY, "out of memory");
+    if (c == NULL) return archive_no_memory(l);
     enum kv_err err = newest > 1 ? archive_chunk_read(l, newest - 1, c) : KV_OK;
     uint64_t before_ms = c->state.complete_ms;
     if (err == KV_OK) err = archive_chunk_read(l, newest, c);

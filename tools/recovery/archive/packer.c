@@ -27,7 +27,7 @@ static enum kv_err pack_write(struct archive_link *l, struct archive_group g)
     char name[ARCHIVE_NAME_BYTES];
     struct kv_buf pack = {0};
     struct archive_chunk *c = calloc(1, sizeof *c);
-    if (c == NULL) return archive_fail(l, KV_NO_MEMORY, "out of memory");
+    if (c == NULL) return archive_no_memory(l);
     enum kv_err err = KV_OK;
     c->reading = (struct archive_reading){.until = g.last, .unpacked = g.last};
     archive_pack_begin(&pack, g);
@@ -35,7 +35,7 @@ static enum kv_err pack_write(struct archive_link *l, struct archive_group g)
         if ((err = archive_chunk_read(l, n, c)) == KV_OK) archive_pack_add(&pack, c->stored);
     archive_pack_end(&pack);
     archive_pack_name(g, name);
-    if (err == KV_OK && pack.failed) err = archive_fail(l, KV_NO_MEMORY, "out of memory");
+    if (err == KV_OK && pack.failed) err = archive_no_memory(l);
     if (err == KV_OK) err = l->store->create(l->context, name, kv_buf_slice(&pack));
     kv_buf_free(&pack);
     kv_buf_free(&c->bytes);

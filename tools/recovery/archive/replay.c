@@ -18,11 +18,6 @@ struct replay_drop {
     uint64_t keyspace, last_ms;
 };
 
-static enum kv_err out_of_memory(struct replay *r)
-{
-    return archive_fail(r->link, KV_NO_MEMORY, "out of memory");
-}
-
 static enum kv_err malformed(struct replay *r)
 {
     return archive_fail(r->link, KV_CORRUPT, "a record of the archive does not parse");
@@ -100,7 +95,7 @@ static enum kv_err frame_run(struct replay *r, struct replay_pass *p, struct arc
     if (p->later.size == 0) p->later_first = sequence;
     kv_buf_append(&p->later, &sequence, sizeof sequence);
     archive_frame_put(&p->later, &f);
-    return p->later.failed ? out_of_memory(r) : KV_OK;
+    return p->later.failed ? archive_no_memory(r->link) : KV_OK;
 }
 
 static enum kv_err later_run(struct replay *r, struct replay_pass *p, take_fn *take)
@@ -124,7 +119,7 @@ static enum kv_err drop_note(struct replay *r, struct archive_frame f)
     struct archive_record record;
     if (!archive_record_next(&f.records, &record)) return malformed(r);
     kv_buf_append(&r->dropped, &(struct replay_drop){f.keyspace, record.time_ms}, sizeof(struct replay_drop));
-    return r->dropped.failed ? out_of_memory(r) : KV_OK;
+    return r->dropped.failed ? archive_no_memory(r->link) : KV_OK;
 }
 
 static enum kv_err chunk_run(struct replay *r, struct replay_pass *p, take_fn *take)
@@ -173,9 +168,9 @@ static enum kv_err hold_take(struct replay *r, struct kv_slice bytes)
                                 &(struct store_op){.kind = STORE_DELETE, .row.key = element_key_slice(&from)}) ||
             !held_put(r, element_key_slice(&from), hold.range.from) ||
             !held_put(r, hold.range.to, element_key_slice(&to)))
-            return out_of_memory(r);
+            return archive_no_memory(r->link);
     }
-    return !hold.is_held || held_put(r, hold.range.from, hold.range.to) ? KV_OK : out_of_memory(r);
+    return !hold.is_held || held_put(r, hold.range.from, hold.range.to) ? KV_OK : archive_no_memory(r->link);
 }
 
 static bool has_id(const struct kv_buf *ids, uint32_t keyspace)
@@ -209,7 +204,7 @@ static enum kv_err catalog_take(struct replay *r, uint32_t keyspace, const struc
     if (keyspace != KV_KEYSPACE_SYSTEM) return KV_OK;
     for (struct store_op op; txn_change_next(&changes, &op);)
         if (op.row.class == STORE_DATA && !archive_report_is_changed_by(&op) && !archive_rows_apply(&r->catalog, &op))
-            return out_of_memory(r);
+            return archive_no_memory(r->link);
     return changes.size == 0 ? KV_OK : malformed(r);
 }
 
@@ -233,7 +228,7 @@ static enum kv_err followed_note(struct replay *r)
     for (const struct archive_keyspace *k = cursors.keyspaces; k < cursors.keyspaces + cursors.count; k++)
         kv_buf_append(archive_keyspace_is_omitted(k) ? &r->omitted : &r->followed, &k->id, sizeof k->id);
     archive_cursors_free(&cursors);
-    return !parses ? malformed(r) : r->followed.failed || r->omitted.failed ? out_of_memory(r) : KV_OK;
+    return !parses ? malformed(r) : r->followed.failed || r->omitted.failed ? archive_no_memory(r->link) : KV_OK;
 }
 
 static bool drop_find(const struct replay *r, uint32_t keyspace, struct replay_drop *out)
@@ -332,7 +327,7 @@ static enum kv_err keyspace_decode(struct replay *r, struct kv_slice name, struc
     if (name.size > KV_NAME_BYTES_MAX) return malformed(r);
     bool has_row = replay_catalog_get(r, exec_keyspace_row(name, key), &row);
     if (has_row ? kv_keyspace_decode(row, arena, &k) != KV_OK : !kv_slice_eq(name, k.name)) return malformed(r);
-    return kv_keyspace_copy(&k, arena, out) ? KV_OK : out_of_memory(r);
+    return kv_keyspace_copy(&k, arena, out) ? KV_OK : archive_no_memory(r->link);
 }
 
 static enum kv_err keyspaces_decode(struct replay *r, struct kv_slice hidden, struct kv_arena *arena,
@@ -344,7 +339,7 @@ static enum kv_err keyspaces_decode(struct replay *r, struct kv_slice hidden, st
     for (struct kv_slice rest = names, more = hidden; exec_names_next(&rest, &name) || exec_names_next(&more, &name);)
         ++*count;
     *list = kv_arena_alloc(arena, *count * sizeof **list);
-    if (*list == NULL) return out_of_memory(r);
+    if (*list == NULL) return archive_no_memory(r->link);
     enum kv_err err = keyspace_decode(r, exec_keyspace_default.name, arena, *list);
     for (*count = 1; err == KV_OK && (exec_names_next(&names, &name) || exec_names_next(&hidden, &name));) {
         if (kv_slice_eq(name, exec_keyspace_default.name)) continue;
@@ -389,7 +384,7 @@ static enum kv_err rows_take(struct replay *r, uint32_t keyspace, const struct a
     if (record->is_hold) return KV_OK;
     for (struct store_op op; err == KV_OK && txn_change_next(&changes, &op);) {
         if (op.row.class == STORE_DEDUP && MUTANT(archive_forgets_steps)) continue;
-        if (op.row.class == STORE_LOCKS) err = archive_rows_apply(&r->locks, &op) ? KV_OK : out_of_memory(r);
+        if (op.row.class == STORE_LOCKS) err = archive_rows_apply(&r->locks, &op) ? KV_OK : archive_no_memory(r->link);
         else if (sequence >= r->sends_from) err = loader_put(&r->loader, t, &op);
     }
     if (err != KV_OK) return err;

@@ -120,7 +120,7 @@ static enum kv_err lease_earliest(struct archive_link *l, uint64_t now_ms, struc
 {
     struct leases all = {.link = l, .now_ms = now_ms, .earliest.first = UINT64_MAX};
     enum kv_err err = l->store->list(l->context, ARCHIVE_LEASES, NULL, lease_found, &all);
-    if (err == KV_OK && all.names.failed) err = archive_fail(l, KV_NO_MEMORY, "out of memory");
+    if (err == KV_OK && all.names.failed) err = archive_no_memory(l);
     for (size_t at = 0; err == KV_OK && at < all.names.size; at += ARCHIVE_NAME_BYTES)
         err = lease_consider(&all, (const char *)all.names.data + at);
     *out = all.earliest;
@@ -202,7 +202,7 @@ static void oldest_found(void *argument, const char *name)
 enum kv_err retention_delete_strays(struct archive_link *l, uint64_t last_written, uint64_t now_ms)
 {
     struct archive_chunk *newest = calloc(1, sizeof *newest);
-    if (newest == nullptr) return archive_fail(l, KV_NO_MEMORY, "out of memory");
+    if (newest == nullptr) return archive_no_memory(l);
     enum kv_err err = archive_chunk_read_newest(l, newest);
     bool has_expired = err == KV_OK && newest->state.base_count > 0 && last_written < newest->state.bases[0].first;
     archive_chunk_forget(newest);

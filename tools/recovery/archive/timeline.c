@@ -148,7 +148,7 @@ static enum kv_err report_swap(struct timeline *t, const struct archive_report *
     if (r != NULL) archive_report_encode(r, &bytes);
     struct kv_slice wanted = kv_buf_slice(&bytes);
     enum kv_err err =
-        bytes.failed ? archive_fail(t->link, KV_NO_MEMORY, "out of memory")
+        bytes.failed ? archive_no_memory(t->link)
                      : archive_note_swap(t->link, ARCHIVE_NOTE_ARCHIVER, kv_buf_slice(&t->note), &wanted, &t->note);
     if (err == KV_OK && !kv_slice_eq(kv_buf_slice(&t->note), wanted))
         err = archive_fail(t->link, KV_BUSY, "another archiver keeps reporting to the cluster");

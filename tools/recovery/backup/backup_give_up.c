@@ -36,8 +36,7 @@ static enum kv_err successor_make(struct session *s, uint32_t id, struct found *
         .op = KV_OP_KSSUCCEED, .args = {kv_slice(digits, kv_format_i64(id, digits)), kv_str("")}, .arg_count = 2};
     enum kv_err err = archive_call_run(&s->link, &c);
     uint64_t successor = id;
-    if (err == KV_OK && !kv_parse_u64(kv_buf_slice(&c.reply), &successor))
-        err = archive_fail(&s->link, KV_MALFORMED, "a node's reply does not parse");
+    if (err == KV_OK && !kv_parse_u64(kv_buf_slice(&c.reply), &successor)) err = archive_bad_reply(&s->link);
     out->id = (uint32_t)successor;
     archive_call_free(&c);
     uint64_t until_ms = kvctl_now_ms() + SUCCESSOR_MS;
@@ -54,14 +53,9 @@ static enum kv_err successor_make(struct session *s, uint32_t id, struct found *
 /* Opens the range without keys, if it waits for a restore. */
 static enum kv_err open_empty(struct session *s, const struct kv_keyspace *k, const struct found *d)
 {
-    enum { ID_BYTES = sizeof(uint32_t) };
     struct fetched_partition p;
-    struct kv_key end, at = d->from;
-    kv_key_end(k->kind, k->id, &end);
-    struct fill_order o = {
-        .target = k, .from = kv_slice(d->from.bytes + ID_BYTES, d->from.size - ID_BYTES), .scope = FILL_CLOSED};
-    if (!kv_slice_eq(kv_key_slice(&d->to), kv_key_slice(&end)))
-        o.to = kv_slice(d->to.bytes + ID_BYTES, d->to.size - ID_BYTES);
+    struct kv_key at = d->from;
+    struct fill_order o = {.target = k, .from = d->from, .to = d->to, .scope = FILL_CLOSED};
     enum kv_err err = fetch_partition(&s->link, &at, &p);
     if (err == KV_OK && !p.is_closed)
         return archive_fail(&s->link, KV_CONDITION, "partition %u serves, so nothing is given up", d->id);

@@ -195,7 +195,7 @@ static void event_check(void *argument, const char *name)
     enum kv_err err = is_event ? l->store->get(l->context, name, &bytes) : KV_NOT_FOUND;
     if (err == KV_OK && !kv_slice_eq(kv_buf_slice(&bytes), kv_str("\n")))
         err = archive_fail(l, KV_CORRUPT, "%s is cut short or altered", name);
-    if (is_event && !kv_map_put(&c->events, e.time_ms + 1, c)) err = archive_fail(l, KV_NO_MEMORY, "out of memory");
+    if (is_event && !kv_map_put(&c->events, e.time_ms + 1, c)) err = archive_no_memory(l);
     if (err != KV_NOT_FOUND) (void)passes(c, err);
     kv_buf_free(&bytes);
 }

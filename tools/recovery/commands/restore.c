@@ -9,7 +9,6 @@
 
 /* The catalog at the moment becomes the manifest of a backup, and an ordinary restore of that makes the keyspaces and
  * brings all but the CP keys. */
-enum { PATIENCE_MS = 60000 };
 #define NAME(k) (int)(k)->name.size, (const char *)(k)->name.data
 
 static bool has_keyspace(struct restore *r, struct replay *replay, const struct kv_keyspace *k)
@@ -238,7 +237,7 @@ static bool has_held_keyspace(struct replay *r)
 static enum kv_err last_whole_plan(struct job *j)
 {
     struct archive_state *state = malloc(sizeof *state); /* A plan reads other chunks. */
-    if (state == NULL) return archive_fail(&j->session.link, KV_NO_MEMORY, "out of memory");
+    if (state == NULL) return archive_no_memory(&j->session.link);
     *state = j->replay.chunk.state;
     enum kv_err err = KV_OK;
     for (uint32_t i = state->base_count; err == KV_OK && i-- > 0;) {
@@ -345,7 +344,6 @@ int archive_restore(struct kvctl *k, const struct args *a, struct dest *dest)
     k->level = KV_LEVEL_LINEARIZABLE;
     session_init(&j->session, k, dest);
     j->replay.link = j->replay.loader.link = &j->session.link;
-    j->replay.loader.patience_ms = PATIENCE_MS;
     int code = args_get(a, "follow") != NULL ? standby_follow(&j->session, a) : restore_at(j, a);
     replay_close(&j->replay);
     size_sample_free(&j->sizes);

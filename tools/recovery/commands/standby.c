@@ -7,7 +7,7 @@
 #include "tools/recovery/archive/fetch.h"
 #include "tools/recovery/commands/standby_job.h"
 
-enum { STEP_MS = 250, WAIT_MS = 1000, RETRY_MS = 2000, PATIENCE_MS = 60000, STOP_SECONDS = 2 };
+enum { STEP_MS = 250, WAIT_MS = 1000, RETRY_MS = 2000, STOP_SECONDS = 2 };
 enum { AP_FIRST_POLL_MS = 2000, AP_POLL_MS = 15000 };
 #define ROW_ZONES ARCHIVE_ROLE_ROWS "zones" /* It holds the text of the last --zones. */
 
@@ -80,7 +80,6 @@ int standby_job_run(struct session *s, const struct args *a, int (*work)(struct 
     if (args_get(a, "users") != nullptr) j->standby.users = USERS_MIRRORED;
     if (args_get(a, "no-users") != nullptr) j->standby.users = USERS_OMITTED;
     j->standby.replay.link = j->standby.replay.loader.link = &s->link;
-    j->standby.replay.loader.patience_ms = PATIENCE_MS;
     struct kv_buf zones = {};
     int code = session_connect(s);
     if (code == EXIT_OK) code = zones_recall(j, &zones);

@@ -11,26 +11,16 @@
 #include "tools/recovery/restore/fill.h"
 #include "tools/recovery/restore/in_doubt.h"
 
-enum { POLL_MS = 20, POLL_MS_MAX = 500, PATIENCE_MS = 60000 };
+enum { POLL_MS = 20, POLL_MS_MAX = 500 };
 #define TEXT(s) (int)(s).size, (s).size == 0 ? "" : (const char *)(s).data
-
-static enum kv_err out_of_memory(struct archive_link *l)
-{
-    return archive_fail(l, KV_NO_MEMORY, "out of memory");
-}
-
-static enum kv_err malformed(struct archive_link *l)
-{
-    return archive_fail(l, KV_MALFORMED, "a node's reply does not parse");
-}
 
 /* Runs the call, frees it, and copies its reply into the arena. */
 static enum kv_err ask(struct archive_link *l, struct archive_call *c, struct kv_arena *arena, struct kv_slice *reply)
 {
-    enum kv_err err = c->own.failed ? out_of_memory(l) : archive_call_run(l, c);
+    enum kv_err err = c->own.failed ? archive_no_memory(l) : archive_call_run(l, c);
     *reply = err == KV_OK && c->reply.size > 0 ? kv_arena_copy(arena, kv_buf_slice(&c->reply)) : kv_str("");
     archive_call_free(c);
-    return reply->data == nullptr ? out_of_memory(l) : err;
+    return reply->data == nullptr ? archive_no_memory(l) : err;
 }
 
 enum kv_err restore_call(struct archive_link *l, const char *verb, const struct restore_record *asked,
@@ -41,14 +31,14 @@ enum kv_err restore_call(struct archive_link *l, const char *verb, const struct 
     restore_record_encode(asked, &c.own);
     c.args[1] = kv_buf_slice(&c.own);
     enum kv_err err = ask(l, &c, arena, &reply);
-    return err != KV_OK || restore_record_decode(reply, arena, out) == KV_OK ? err : malformed(l);
+    return err != KV_OK || restore_record_decode(reply, arena, out) == KV_OK ? err : archive_bad_reply(l);
 }
 
 enum kv_err restores_read(struct archive_link *l, struct kv_arena *arena, struct restore_list *out)
 {
     struct kv_slice reply;
     enum kv_err err = ask(l, &(struct archive_call){.op = KV_OP_KSRESTORES}, arena, &reply);
-    return err != KV_OK || restore_list_decode(reply, arena, out) == KV_OK ? err : malformed(l);
+    return err != KV_OK || restore_list_decode(reply, arena, out) == KV_OK ? err : archive_bad_reply(l);
 }
 
 enum kv_err staging_begin(struct staging *s, struct restore_part *names, uint32_t count, uint32_t undoes)
@@ -67,7 +57,7 @@ static enum kv_err splits_take(struct archive_link *l, struct kv_arena *arena, c
     const struct kv_map_info *map = kv_client_map(l->client);
     uint32_t count = model->id != 0 && map != nullptr ? map->partition_count : model->split_count;
     out->splits = kv_arena_alloc(arena, (count + 1) * sizeof *out->splits);
-    if (out->splits == nullptr) return out_of_memory(l);
+    if (out->splits == nullptr) return archive_no_memory(l);
     out->split_count = 0;
     for (uint32_t i = 0; i < count && out->split_count + 1 < KV_KEYSPACE_PARTITIONS_MAX; i++) {
         struct kv_key key;
@@ -140,7 +130,7 @@ static enum kv_err present_epoch_find(struct staging *s, struct kv_slice name, u
 /* Marks new storage as incomplete, for an archive, and puts its versions above those that it will replace. */
 static enum kv_err loading_begin(struct staging *s, struct kv_slice name, const struct kv_keyspace *hidden)
 {
-    struct loader loader = {.link = s->link, .patience_ms = PATIENCE_MS};
+    struct loader loader = {.link = s->link};
     enum kv_err err = present_epoch_find(s, name, &loader.version_epoch);
     if (loader.version_epoch != 0) loader.version_epoch += HOLD_EPOCHS_AHEAD;
     if (err == KV_OK) err = loader_open(&loader);
@@ -162,7 +152,7 @@ enum kv_err staging_create(struct staging *s, const struct kv_keyspace *model, s
     kv_keyspace_encode(&wanted, &c.own);
     c.args[1] = kv_buf_slice(&c.own);
     err = ask(s->link, &c, &s->arena, &reply);
-    if (err == KV_OK && kv_keyspace_decode(reply, &s->arena, out) != KV_OK) err = malformed(s->link);
+    if (err == KV_OK && kv_keyspace_decode(reply, &s->arena, out) != KV_OK) err = archive_bad_reply(s->link);
     return err == KV_OK && out->mode == KV_MODE_CP && out->rule.first_id != 0 ? loading_begin(s, name, out) : err;
 }
 
@@ -179,6 +169,14 @@ static enum kv_err budget_set(struct staging *s, const struct staging_order *o)
     return ask(s->link, &c, &s->arena, &reply);
 }
 
+static enum kv_err part_fill(struct staging *s, const struct restore_part *p, const struct kv_keyspace *k,
+                             enum fill_scope scope)
+{
+    struct fill_order o = {.target = k, .source = p->source, .scope = scope};
+    restore_part_bounds(p, k, &o.from, &o.to);
+    return fill_run(s->link, &o);
+}
+
 enum kv_err staging_add(struct staging *s, const struct staging_order *o)
 {
     const struct kv_keyspace *k = o->target;
@@ -190,7 +188,7 @@ enum kv_err staging_add(struct staging *s, const struct staging_order *o)
     if (k->mode == KV_MODE_CP && (o->keeping == RESTORE_REFILLS || !archive_swaps_names(s->link))) {
         s->has_filled = true;
         enum fill_scope scope = o->keeping == RESTORE_REFILLS ? FILL_CLOSED : FILL_EMPTY;
-        err = fill_run(s->link, &(struct fill_order){.target = k, .source = o->source, .scope = scope});
+        err = part_fill(s, &(struct restore_part){.source = o->source}, k, scope);
         return err == KV_OK ? budget_set(s, o) : err;
     }
     const struct restore_part p = {.name = kv_arena_copy(&s->arena, k->name),
@@ -200,7 +198,7 @@ enum kv_err staging_add(struct staging *s, const struct staging_order *o)
                                    .budget = o->budget,
                                    .eviction = o->eviction};
     kv_buf_append(&s->parts, &p, sizeof p);
-    return s->parts.failed || p.name.data == nullptr ? out_of_memory(s->link) : KV_OK;
+    return s->parts.failed || p.name.data == nullptr ? archive_no_memory(s->link) : KV_OK;
 }
 
 /* ---- the swap ---- */
@@ -218,7 +216,7 @@ static enum kv_err swap_await(struct staging *s, bool is_own)
         if (own == nullptr) {
             kv_arena_free(&arena);
             if (err == KV_OK) return archive_fail(l, KV_CONDITION, "restore %u was forgotten", s->record.id);
-            if (!archive_is_transient(err) || archive_now_ms(l) > heard_ms + PATIENCE_MS) return err;
+            if (!archive_is_transient(err) || archive_now_ms(l) > heard_ms + ARCHIVE_PATIENCE_MS) return err;
         } else {
             kv_arena_free(&s->record_arena);
             s->record_arena = arena;
@@ -283,7 +281,7 @@ void staging_close(struct staging *s)
 
 enum kv_err restores_settle(struct archive_link *l)
 {
-    uint64_t until_ms = archive_now_ms(l) + PATIENCE_MS;
+    uint64_t until_ms = archive_now_ms(l) + ARCHIVE_PATIENCE_MS;
     for (bool is_settled = false; !is_settled;) {
         struct kv_arena arena = {0};
         struct restore_list list = {0};
@@ -314,7 +312,7 @@ static enum kv_err target_find(struct staging *s, struct kv_slice name, struct k
     if (err == KV_NO_KEYSPACE)
         return archive_fail(s->link, KV_CONDITION, "keyspace %.*s was dropped; next: create it again", TEXT(name));
     if (err != KV_OK) return err;
-    if (kv_keyspace_decode(reply, &s->arena, out) != KV_OK) return malformed(s->link);
+    if (kv_keyspace_decode(reply, &s->arena, out) != KV_OK) return archive_bad_reply(s->link);
     if (!out->is_protected) return KV_OK;
     return archive_fail(s->link, KV_CONDITION,
                         "keyspace %.*s is protected; next: kvctl keyspace alter %.*s --unprotect", TEXT(name),
@@ -367,7 +365,7 @@ enum kv_err staging_turn_back(struct staging *s)
     for (const struct restore_part *p = r.parts; p < r.parts + r.part_count; p++)
         for (const struct kv_keyspace *k = list; err == KV_OK && k < list + count; k++)
             if (k->id == p->target && k->mode == KV_MODE_CP && p->keeping != RESTORE_REFILLS)
-                err = fill_run(s->link, &(struct fill_order){k, p->source, p->from, p->to, FILL_ALL});
+                err = part_fill(s, p, k, FILL_ALL);
     while (err == KV_OK && restore_has_cleared(&r)) {
         next.step = r.step;
         next.phase = r.phase + 1;

@@ -12,8 +12,8 @@ enum fill_scope : uint8_t {
 };
 struct fill_order {
     const struct kv_keyspace *target;
-    uint32_t source;          /* 0: no rows */
-    struct kv_slice from, to; /* as in a restore_part */
+    uint32_t source;        /* 0: no rows */
+    struct kv_key from, to; /* These bound the target's keys that are filled. */
     enum fill_scope scope;
 };
 enum kv_err fill_run(struct archive_link *l, const struct fill_order *o);

@@ -31,11 +31,6 @@ struct transaction {
     enum txn_outcome outcome;
 };
 
-static enum kv_err out_of_memory(struct survey *s)
-{
-    return archive_fail(s->link, KV_NO_MEMORY, "out of memory");
-}
-
 /* ---- reading the locks ---- */
 
 static enum kv_err lock_add(void *context, const struct store_row *row)
@@ -43,7 +38,7 @@ static enum kv_err lock_add(void *context, const struct store_row *row)
     struct survey *s = context;
     struct store_row copy = {.key = kv_arena_copy(&s->arena, row->key), .value = kv_arena_copy(&s->arena, row->value)};
     struct held_lock lock = {.key = copy.key};
-    if (copy.key.data == nullptr || copy.value.data == nullptr) return out_of_memory(s);
+    if (copy.key.data == nullptr || copy.value.data == nullptr) return archive_no_memory(s->link);
     if (!txn_lock_parse(&copy, &lock.row)) return archive_fail(s->link, KV_MALFORMED, "a lock does not parse");
     kv_buf_append(&s->locks, &lock, sizeof lock);
     return KV_OK;
@@ -74,12 +69,12 @@ static enum kv_err survey_read(struct survey *s)
                                 "next: kvctl doctor, and start its nodes or give it up too",
                                 (int)s->keyspace->name.size, (const char *)s->keyspace->name.data);
         range.to = kv_arena_copy(&s->arena, kv_key_slice(&at));
-        if (range.from.data == nullptr || range.to.data == nullptr) return out_of_memory(s);
+        if (range.from.data == nullptr || range.to.data == nullptr) return archive_no_memory(s->link);
         if (p.is_closed) kv_buf_append(&s->lost, &range, sizeof range);
-        else if (err == KV_OK) err = fetch_rows(s->link, STORE_LOCKS, range, lock_add, s);
+        else if (err == KV_OK) err = fetch_rows(s->link, STORE_LOCKS, range, 0, lock_add, s);
         if (err != KV_OK) return err;
     }
-    if (s->locks.failed || s->lost.failed) return out_of_memory(s);
+    if (s->locks.failed || s->lost.failed) return archive_no_memory(s->link);
     if (s->locks.size > 0)
         qsort(s->locks.data, s->locks.size / sizeof(struct held_lock), sizeof(struct held_lock), lock_order);
     return KV_OK;
@@ -158,7 +153,7 @@ static enum kv_err step_send(struct survey *s, const struct transaction *t, enum
                              struct kv_buf *items)
 {
     struct archive_call c = {.op = op, .arg_count = 2};
-    enum kv_err err = items->failed ? out_of_memory(s) : KV_OK;
+    enum kv_err err = items->failed ? archive_no_memory(s->link) : KV_OK;
     struct txn_item item;
     for (struct kv_slice rest = kv_buf_slice(items); err == KV_OK && rest.size > 0;) {
         struct txn_answer answer = {};
@@ -175,7 +170,7 @@ static enum kv_err step_send(struct survey *s, const struct transaction *t, enum
         err = archive_call_run(s->link, &c);
         if (op == KV_OP_TXCOMMIT) break;
         if (err == KV_OK && (!txn_answer_parse(kv_buf_slice(&c.reply), &answer) || answer.count == 0))
-            err = archive_fail(s->link, KV_MALFORMED, "a node's reply does not parse");
+            err = archive_bad_reply(s->link);
         while (answer.count-- > 0 && txn_item_next(&rest, &item)) continue;
     }
     archive_call_free(&c);
@@ -253,7 +248,7 @@ enum kv_err in_doubt_resolve(struct archive_link *l, const struct kv_keyspace *k
     enum kv_err err = survey_read(&s);
     for (struct transaction t = {}; err == KV_OK && transaction_next(&s, &t);)
         kv_buf_append(&s.waiting, &t.first->row.step.id, sizeof(struct txn_id));
-    if (s.waiting.failed) err = out_of_memory(&s);
+    if (s.waiting.failed) err = archive_no_memory(l);
     if (err == KV_OK && s.waiting.size > 0) {
         err = archive_pause(l, COORDINATOR_MS);
         if (err == KV_OK) err = waiting_each(&s, votes_fence);

@@ -18,11 +18,6 @@ enum { KEY_BYTES = CHANNEL_KEY_BYTES, ASK_MS = 3000, FENCE_TRIES_MAX = 5, ACCEPT
 #define NODES_OBJECT "timelines/%u.nodes"
 #define KEY_OBJECT   "standbys/%u"
 
-static enum kv_err out_of_memory(struct archive_link *l)
-{
-    return archive_fail(l, KV_NO_MEMORY, "out of memory");
-}
-
 /* ---- the primary's side ---- */
 
 struct setting_name {
@@ -132,7 +127,7 @@ enum kv_err pairing_publish(struct archive_link *l, const uint8_t id[ARCHIVE_ID_
     err = keys_accept(l, secret, kv_buf_slice(&offered), &accepted);
     kv_feed_put_bytes(&object, kv_buf_slice(&accepted));
     kv_buf_append_slice(&object, kv_buf_slice(&contact));
-    if (err == KV_OK && (contact.failed || accepted.failed || object.failed)) err = out_of_memory(l);
+    if (err == KV_OK && (contact.failed || accepted.failed || object.failed)) err = archive_no_memory(l);
     (void)snprintf(name, sizeof name, NODES_OBJECT, timeline);
     if (err == KV_OK) err = l->store->put(l->context, name, kv_buf_slice(&object));
     if (err == KV_OK) *digest = present;
@@ -186,7 +181,7 @@ enum kv_err pairing_open(struct archive_link *l, struct pairing *p)
     p->is_stored = p->bytes.size > 0;
     while (p->bytes.size < KEY_BYTES && !p->bytes.failed)
         kv_buf_append(&p->bytes, &(uint64_t){env->ops->random(env)}, sizeof(uint64_t));
-    return err == KV_OK && p->bytes.failed ? out_of_memory(l) : err;
+    return err == KV_OK && p->bytes.failed ? archive_no_memory(l) : err;
 }
 
 void pairing_close(struct pairing *p)
@@ -223,7 +218,7 @@ enum kv_err pairing_refresh(struct archive_link *l, struct pairing *p, uint32_t 
         p->is_stored = false;
     }
     kv_buf_free(&object);
-    return p->bytes.failed ? out_of_memory(l) : err == KV_CLOSED ? err : KV_OK;
+    return p->bytes.failed ? archive_no_memory(l) : err == KV_CLOSED ? err : KV_OK;
 }
 
 enum kv_err pairing_enroll(struct archive_link *l, struct pairing *p, uint32_t timeline, bool waits)
@@ -295,7 +290,7 @@ static enum kv_err visit(struct archive_link *l, const struct pairing *p, bool f
     if (!object_decode(object_of(p), &accepted, &o)) return KV_OK;
     if (fences) o.identity = own_identity(p);
     enum kv_err err = kv_client_create(&o, &far.client);
-    if (err != KV_OK) return err == KV_BAD_ARGUMENT ? KV_OK : out_of_memory(l);
+    if (err != KV_OK) return err == KV_BAD_ARGUMENT ? KV_OK : archive_no_memory(l);
     err = fences ? fence(&far, l->bound_id, state) : state_read(&far, &row, state);
     /* An interrupted promotion may have fenced it a moment ago. */
     if (!fences && err == KV_OK && row.role.state == ROLE_FENCED) err = handover_await_partitions(&far, false);

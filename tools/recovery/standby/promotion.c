@@ -76,7 +76,7 @@ static enum kv_err primary_fence(struct standby *s, struct promotion *p)
 static enum kv_err timeline_begin(struct standby *s, struct promotion *p, uint64_t offered)
 {
     struct archiver *a = calloc(1, sizeof *a);
-    if (a == nullptr) return archive_fail(s->replay.link, KV_NO_MEMORY, "out of memory");
+    if (a == nullptr) return archive_no_memory(s->replay.link);
     a->link = s->replay.link;
     enum kv_err err = archiver_succeed(a, offered);
     if (err == KV_OK) p->timeline = a->chunk.state.timeline;

@@ -2,8 +2,6 @@
 
 #include "server/commands/txn/txn_step.h"
 
-enum { RETRY_MS = 100, PATIENCE_MS = 60000 };
-
 enum kv_err role_read(struct archive_link *l, struct role_row *row)
 {
     enum kv_err err = archive_note_swap(l, ARCHIVE_NOTE_STANDBY, kv_str(""), nullptr, &row->bytes);
@@ -17,9 +15,8 @@ enum kv_err role_write(struct archive_link *l, struct role_row *row, struct kv_s
     struct role *r = &row->role;
     struct env *env = kv_client_env(l->client);
     struct kv_key key;
-    struct archive_call c = {.op = KV_OP_ARCHIVENOTE, .arg_count = changes.size > 0 ? 4 : 3};
-    uint64_t until_ms = archive_now_ms(l) + PATIENCE_MS;
-    enum kv_err err;
+    struct archive_call c = {
+        .op = KV_OP_ARCHIVENOTE, .arg_count = changes.size > 0 ? 4 : 3, .patience_ms = ARCHIVE_PATIENCE_MS};
     r->heard_ms = kv_client_wall_ms(l->client);
     r->token = env->ops->random(env);
     role_encode(r, &c.own);
@@ -28,8 +25,7 @@ enum kv_err role_write(struct archive_link *l, struct role_row *row, struct kv_s
     c.args[1] = kv_buf_slice(&row->bytes);
     c.args[2] = kv_buf_slice(&c.own);
     c.args[3] = changes;
-    while (archive_is_transient(err = archive_call_run(l, &c)))
-        if (archive_now_ms(l) >= until_ms || (err = archive_pause(l, RETRY_MS)) != KV_OK) break;
+    enum kv_err err = archive_call_run(l, &c);
     if (err == KV_OK && !kv_slice_eq(kv_buf_slice(&c.reply), c.args[2]))
         err = archive_fail(l, KV_CONDITION, "a promotion, or another process, has taken the cluster over");
     if (err == KV_OK) {
@@ -51,8 +47,7 @@ void role_change_put(struct kv_buf *changes, const char *name, struct kv_slice p
 
 enum kv_err role_write_changes(struct archive_link *l, struct role_row *row, struct kv_buf *changes)
 {
-    enum kv_err err =
-        changes->failed ? archive_fail(l, KV_NO_MEMORY, "out of memory") : role_write(l, row, kv_buf_slice(changes));
+    enum kv_err err = changes->failed ? archive_no_memory(l) : role_write(l, row, kv_buf_slice(changes));
     kv_buf_free(changes);
     return err;
 }

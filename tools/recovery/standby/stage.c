@@ -20,11 +20,6 @@
 #define ROW_ABORTS "aborts" /* This is no row of the source. It has the changes of stage_abort_transactions(). */
 enum { ABSENCE_MS = 5000, RETRY_MS = 10000, NAME_BYTES = 160 };
 
-static enum kv_err out_of_memory(struct standby *s)
-{
-    return archive_fail(s->replay.link, KV_NO_MEMORY, "out of memory");
-}
-
 static enum kv_err malformed(struct standby *s)
 {
     return archive_fail(s->replay.link, KV_MALFORMED, "the standby's staged changes do not parse");
@@ -106,7 +101,7 @@ static enum kv_err copy_take(void *context, struct kv_slice own_name, struct kv_
     struct standby *s = context;
     if (own_name.size <= PREFIX_BYTES) return malformed(s);
     struct kv_slice name = kv_slice(own_name.data + PREFIX_BYTES, own_name.size - PREFIX_BYTES);
-    return rows_set(&s->stage.copy, name, payload) ? KV_OK : out_of_memory(s);
+    return rows_set(&s->stage.copy, name, payload) ? KV_OK : archive_no_memory(s->replay.link);
 }
 
 enum kv_err stage_open(struct standby *s)
@@ -212,7 +207,7 @@ enum kv_err stage_adopt_copy(struct standby *s)
         has_memory = !bytes.failed && rows_set(&s->replay.catalog, kv_key_slice(&key), kv_buf_slice(&bytes));
     }
     kv_buf_free(&bytes);
-    if (!has_memory) return out_of_memory(s);
+    if (!has_memory) return archive_no_memory(s->replay.link);
     s->replay.moment_ms = s->row.role.moment_ms;
     s->needs_users = true;
     users_put(s, &bytes);
@@ -239,7 +234,7 @@ static enum kv_err users_give_up(struct standby *s, struct kv_buf *changes)
     struct archive_link *l = s->replay.link;
     struct kv_buf bytes = {};
     struct archive_report *report = malloc(sizeof *report);
-    if (report == nullptr) return out_of_memory(s);
+    if (report == nullptr) return archive_no_memory(s->replay.link);
     enum kv_err err = archive_note_swap(l, ARCHIVE_NOTE_ARCHIVER, kv_str(""), nullptr, &bytes);
     bool was_archived =
         err == KV_OK && archive_report_decode(kv_buf_slice(&bytes), report) && report->note.moment_ms != 0;
@@ -289,7 +284,7 @@ static void piece_put(struct standby *s, size_t size, struct kv_buf *changes)
 static enum kv_err pieces_store(struct loader *l)
 {
     struct standby *s = container_of(l, struct standby, replay.loader);
-    enum kv_err err = s->stage.changes.failed ? out_of_memory(s) : KV_OK;
+    enum kv_err err = s->stage.changes.failed ? archive_no_memory(s->replay.link) : KV_OK;
     while (err == KV_OK && s->stage.changes.size > STAGE_PIECE_BYTES) {
         struct kv_buf changes = {};
         piece_put(s, STAGE_PIECE_BYTES, &changes);
@@ -320,7 +315,8 @@ static enum kv_err catalog_stage(struct standby *s)
     enum kv_err err = replay_abort_staged(&s->replay);
     l->diverted = nullptr;
     if (err == KV_OK)
-        err = aborts.failed ? out_of_memory(s) : copy_compare(s, kv_buf_slice(&aborts), &s->stage.changes);
+        err = aborts.failed ? archive_no_memory(s->replay.link)
+                            : copy_compare(s, kv_buf_slice(&aborts), &s->stage.changes);
     kv_buf_free(&aborts);
     return err == KV_OK ? pieces_store(l) : err;
 }
@@ -365,7 +361,7 @@ static enum kv_err row_queue(struct loader *l, const struct store_op *op)
 static enum kv_err stream_take(struct standby *s, struct kv_buf *stream, struct kv_buf *copied)
 {
     struct kv_slice rest = kv_buf_slice(stream), next = rest;
-    enum kv_err err = stream->failed ? out_of_memory(s) : KV_OK;
+    enum kv_err err = stream->failed ? archive_no_memory(s->replay.link) : KV_OK;
     for (struct store_op op; err == KV_OK && txn_change_next(&next, &op); rest = next) {
         struct kv_slice key = op.kind == STORE_DELETE_RANGE ? op.range.from : op.row.key;
         if (key.size < sizeof(uint32_t)) return malformed(s);

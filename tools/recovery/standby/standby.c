@@ -248,12 +248,11 @@ static enum kv_err changes_load(struct standby *s)
     struct replay *r = &s->replay;
     struct loader *l = &r->loader;
     const struct role *role = &s->row.role;
-    enum kv_err err = KV_OK;
     const struct role_pair *end = role->pairs + role->pair_count;
-    for (const struct role_pair *p = role->pairs; err == KV_OK && p < end; p++)
+    for (const struct role_pair *p = role->pairs; p < end; p++)
         if (!p->is_stale && (role->position == 0 || p->source >= role->keyspace_next))
-            err = loader_clear(l, loader_target(l, p->source));
-    if (err == KV_OK) err = replay_load(r);
+            loader_clear(l, loader_target(l, p->source));
+    enum kv_err err = replay_load(r);
     for (const struct role_pair *p = role->pairs; p < end; p++) loader_target(l, p->source)->is_hidden &= !p->is_stale;
     return err == KV_OK && !MUTANT(standby_leaves_commits_open) ? replay_finish_commits(r) : err;
 }
@@ -529,7 +528,7 @@ static enum kv_err demotion_admit(struct archive_link *l, const struct role *rol
 enum kv_err standby_demote(struct archive_link *l)
 {
     struct archive_chunk *head = calloc(1, sizeof *head);
-    if (head == NULL) return archive_fail(l, KV_NO_MEMORY, "out of memory");
+    if (head == NULL) return archive_no_memory(l);
     struct role_row row = {};
     struct role *role = &row.role;
     bool was_set_back = false;
