@@ -259,7 +259,10 @@ def open_sagas(site):
 
 
 def switching_back_ends_a_saga_once():
-    """The saga is stuck when the first site hands over, and ends at the second."""
+    """The saga is stuck when the first site hands over, and ends at the second. Its keyspace has been restored."""
+    kvctl("c", "backup", "create", ROOT / "bank", "--keyspace", "bank")
+    kvctl("c", "keyspace", "alter", "bank", "--unprotect")
+    kvctl("c", "backup", "restore", ROOT / "bank", "--force")
     saga = "step one in bank\n incr paid 1\nundo\n if mended >= 1\n incr paid -1\nstep two\n if never >= 1\n incr x 1\n"
     (ROOT / "saga").write_text(saga)
     kvctl("c", "saga", "run", ROOT / "saga", code=4, says="stuck")

@@ -1,7 +1,5 @@
 #include "tools/recovery/archive/pace.h"
 
-#include <stdlib.h>
-
 enum { OVERDUE_MS = 5000, POLL_MS = 1000 };
 
 /* The due time lies half a round early, so that a round that comes a little early does not miss it. */
@@ -16,14 +14,12 @@ uint64_t archive_idle_due_ms(const struct archive_chunk *stored, uint64_t before
 /* Sets *pause_ms to how long the archiver may wait after that chunk. If it cannot be told, the longest pause counts. */
 static enum kv_err pause_find(struct archive_link *l, uint64_t newest, uint64_t *pause_ms)
 {
-    struct archive_chunk *c = calloc(1, sizeof *c);
-    if (c == NULL) return archive_no_memory(l);
-    enum kv_err err = newest > 1 ? archive_chunk_read(l, newest - 1, c) : KV_OK;
-    uint64_t before_ms = c->state.complete_ms;
-    if (err == KV_OK) err = archive_chunk_read(l, newest, c);
-    *pause_ms = err == KV_OK ? archive_idle_due_ms(c, before_ms) - c->state.complete_ms : ARCHIVE_IDLE_MS;
-    kv_buf_free(&c->bytes);
-    free(c);
+    struct archive_chunk c = {};
+    enum kv_err err = newest > 1 ? archive_chunk_read(l, newest - 1, &c) : KV_OK;
+    uint64_t before_ms = c.state.complete_ms;
+    if (err == KV_OK) err = archive_chunk_read(l, newest, &c);
+    *pause_ms = err == KV_OK ? archive_idle_due_ms(&c, before_ms) - c.state.complete_ms : ARCHIVE_IDLE_MS;
+    archive_chunk_forget(&c);
     return err == KV_NOT_FOUND || err == KV_CORRUPT ? KV_OK : err;
 }
 

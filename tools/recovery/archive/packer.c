@@ -1,5 +1,3 @@
-#include <stdlib.h>
-
 #include "tools/recovery/archive/pack.h"
 
 /* Combines the chunks of a group into a pack. A step keeps nothing but its place, and a later one finishes what an
@@ -26,20 +24,18 @@ static enum kv_err pack_write(struct archive_link *l, struct archive_group g)
 {
     char name[ARCHIVE_NAME_BYTES];
     struct kv_buf pack = {0};
-    struct archive_chunk *c = calloc(1, sizeof *c);
-    if (c == NULL) return archive_no_memory(l);
+    struct archive_chunk c = {};
     enum kv_err err = KV_OK;
-    c->reading = (struct archive_reading){.until = g.last, .unpacked = g.last};
+    c.reading = (struct archive_reading){.until = g.last, .unpacked = g.last};
     archive_pack_begin(&pack, g);
     for (uint64_t n = g.first; err == KV_OK && n <= g.last; n++)
-        if ((err = archive_chunk_read(l, n, c)) == KV_OK) archive_pack_add(&pack, c->stored);
+        if ((err = archive_chunk_read(l, n, &c)) == KV_OK) archive_pack_add(&pack, c.stored);
     archive_pack_end(&pack);
     archive_pack_name(g, name);
     if (err == KV_OK && pack.failed) err = archive_no_memory(l);
     if (err == KV_OK) err = l->store->create(l->context, name, kv_buf_slice(&pack));
     kv_buf_free(&pack);
-    kv_buf_free(&c->bytes);
-    free(c);
+    archive_chunk_forget(&c);
     return err == KV_CONFLICT ? KV_OK : err;
 }
 

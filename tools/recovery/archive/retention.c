@@ -2,7 +2,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "client/base/mutant.h"
 #include "tools/recovery/archive/pack.h"
@@ -201,12 +200,10 @@ static void oldest_found(void *argument, const char *name)
 
 enum kv_err retention_delete_strays(struct archive_link *l, uint64_t last_written, uint64_t now_ms)
 {
-    struct archive_chunk *newest = calloc(1, sizeof *newest);
-    if (newest == nullptr) return archive_no_memory(l);
-    enum kv_err err = archive_chunk_read_newest(l, newest);
-    bool has_expired = err == KV_OK && newest->state.base_count > 0 && last_written < newest->state.bases[0].first;
-    archive_chunk_forget(newest);
-    free(newest);
+    struct archive_chunk newest = {};
+    enum kv_err err = archive_chunk_read_newest(l, &newest);
+    bool has_expired = err == KV_OK && newest.state.base_count > 0 && last_written < newest.state.bases[0].first;
+    archive_chunk_forget(&newest);
     if (!has_expired) return err;
 
     struct archive_lease lease;

@@ -2,6 +2,8 @@
 
 #include <inttypes.h>
 
+#include "client/wire/resp.h"
+#include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/output.h"
 #include "tools/recovery/commands/archive.h"
 
@@ -72,17 +74,30 @@ int backup_use(struct kvctl *k, struct kv_slice keyspace)
     return kvctl_open(k);
 }
 
-int backup_in_default(struct kvctl *k, const struct args *a, const char *path,
-                      int (*run)(struct kvctl *k, const struct args *a, const char *path))
+int backup_keys_count(struct kvctl *k, struct kv_slice keyspace, bool asks_all_owners, uint64_t *count)
 {
-    char chosen[sizeof k->keyspace];
-    memcpy(chosen, k->keyspace, sizeof chosen);
-    kvctl_close(k);
-    k->keyspace[0] = '\0';
-    int code = run(k, a, path);
-    kvctl_close(k);
-    memcpy(k->keyspace, chosen, sizeof chosen);
-    return code;
+    struct kv_result result;
+    struct resp_value keys;
+    int code = backup_use(k, keyspace);
+    if (code != EXIT_OK) return code;
+    if (asks_all_owners) kv_set_quorums(k->kv, KV_QUORUM_ALL, KV_QUORUM_DEFAULT);
+    if (kv_command(k->kv, KV_OP_DBSIZE, nullptr, 0, &result) != KV_OK) return kvctl_fail(k, &result);
+    if (resp_next(&result.value, SIZE_MAX, &keys) != KV_OK || keys.type != RESP_INTEGER) {
+        kvctl_say(k, "keyspace %s cannot be counted; next: kvctl status", k->keyspace);
+        return EXIT_CONDITION;
+    }
+    *count = (uint64_t)keys.number;
+    return EXIT_OK;
+}
+
+int backup_define(struct kvctl *k, enum kv_op op, const struct kv_keyspace *wanted)
+{
+    struct kv_buf bytes = {};
+    struct kv_result result;
+    kv_keyspace_encode(wanted, &bytes);
+    enum kv_err err = kv_command(k->kv, op, (struct kv_slice[]){wanted->name, kv_buf_slice(&bytes)}, 2, &result);
+    kv_buf_free(&bytes);
+    return err == KV_OK ? keyspace_await_catalog(k, result.version.index + 1) : kvctl_fail(k, &result);
 }
 
 /* ---- verify ---- */
@@ -123,20 +138,21 @@ int backup_check(struct kvctl *k, struct backup_dir *d, const char *only)
     return code;
 }
 
-int backup_verify_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+static int verify(struct session *s, const struct args *)
 {
-    (void)count;
-    struct dest dest;
     struct backup_dir d = {0};
     struct progress clock;
+    bool is_archive;
     progress_start(&clock, false, "", 0);
-    int code = backup_dest_open(k, a, words[0], false, &dest);
-    bool is_archive = false;
-    if (code == EXIT_OK) code = archive_detect(k, &dest, &is_archive);
-    if (code == EXIT_OK && is_archive) code = archive_verify(k, &dest);
-    else if (code == EXIT_OK) code = backup_dir_open(&d, &dest, "") ? backup_check(k, &d, NULL) : backup_fail(k, &d);
-    if (code == EXIT_OK && !is_archive) backup_report(k, &d, backup_totals_of(&d), "intact:", progress_seconds(&clock));
+    int code = archive_detect(s->k, s->dest, &is_archive);
+    if (code != EXIT_OK || is_archive) return code == EXIT_OK ? archive_verify(s->k, s->dest) : code;
+    code = backup_dir_open(&d, s->dest, "") ? backup_check(s->k, &d, NULL) : backup_fail(s->k, &d);
+    if (code == EXIT_OK) backup_report(s->k, &d, backup_totals_of(&d), "intact:", progress_seconds(&clock));
     backup_dir_close(&d);
-    dest_close(&dest);
     return code;
+}
+
+int backup_verify_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t)
+{
+    return session_run(k, a, words[0], SESSION_OPENS_DEST, verify);
 }

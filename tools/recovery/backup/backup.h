@@ -44,9 +44,10 @@ struct backup_totals backup_totals_of(const struct backup_dir *d);
 void backup_report(const struct kvctl *k, const struct backup_dir *d, struct backup_totals totals, const char *verb,
                    double seconds);
 int backup_use(struct kvctl *k, struct kv_slice keyspace); /* opens `k` anew, for that keyspace */
-/* Runs a command with `k` set to `default`, because its --keyspace need not exist, and then sets `k` back. */
-int backup_in_default(struct kvctl *k, const struct args *a, const char *path,
-                      int (*run)(struct kvctl *k, const struct args *a, const char *path));
+/* Opens `k` for that keyspace, and counts its keys once all its partitions answer. An AP keyspace is asked on all its
+ * owners if `asks_all_owners` is set. */
+int backup_keys_count(struct kvctl *k, struct kv_slice keyspace, bool asks_all_owners, uint64_t *count);
+int backup_define(struct kvctl *k, enum kv_op op, const struct kv_keyspace *wanted); /* KSCREATE or KSALTER */
 
 struct backup_order {
     struct dest *dest;
@@ -123,11 +124,14 @@ struct restore {
     int (*replay)(struct restore *r, struct backup_totals *sent);
     /* Optional: estimates the bytes that `replay` brings. */
     uint64_t (*replay_bytes)(struct restore *r, const struct restore_item *item);
+    /* Only a standby's follower or promotion sets this. It is called once the restore has begun, and may stop it. */
+    int (*confirm)(struct restore *r);
     void *context;
 
     const char *only, *as, *zones; /* NULL: not given */
     const char *discarded;         /* names, with commas */
     bool replaces, has_users;
+    bool is_promotion;   /* The saved state is that of the former primary. */
     bool refills;        /* --lost */
     bool has_only_users; /* --only-users */
     const struct args *args;
@@ -142,6 +146,8 @@ struct restore {
 };
 /* Restores as the options in `a` say; r->k is set to `default`. */
 int restore_run(struct restore *r, const struct args *a);
+/* Loads the items into hidden keyspaces, and swaps them in. The caller ends r->watch. */
+int restore_keys(struct restore *r, struct progress *bar, struct backup_totals *sent);
 int restore_plan(struct restore *r);                   /* changes nothing in the cluster */
 int restore_users_check(struct restore *r);            /* likewise */
 int restore_settings_plan(struct restore *r, const struct kv_keyspace *present, uint32_t count); /* likewise */
@@ -162,6 +168,7 @@ int restore_keyed_flush(struct restore *r, struct keyed_batch *b);
 void restore_keyed_end(struct restore *r, struct keyed_batch *b, const char *source); /* says what was left out */
 int restore_state_check(struct restore *r);                       /* changes nothing */
 int restore_sagas_check(struct restore *r); /* refuses if one is open in a keyspace that is replaced */
+int restore_sagas_drop(struct restore *r);  /* deletes all sagas of the cluster */
 enum restore_state_part { RESTORE_SCRIPTS_AND_SETTINGS, RESTORE_SAGAS };
 int restore_state(struct restore *r, enum restore_state_part part);
 int restore_access_edit(struct kvctl *k, const char *const *words,

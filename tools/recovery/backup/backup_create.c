@@ -418,23 +418,19 @@ int backup_save(struct kvctl *k, const struct backup_order *o, bool *is_incomple
     return code;
 }
 
-static int create(struct kvctl *k, const struct args *a, const char *path)
+static int create(struct session *s, const struct args *a)
 {
-    struct dest dest;
-    struct backup_order o = {.dest = &dest, .prefix = "", .only = args_get(a, "keyspace")};
+    struct backup_order o = {.dest = s->dest, .prefix = "", .only = args_get(a, "keyspace")};
     bool is_incomplete = false;
     o.has_users = o.only == NULL && args_get(a, "no-users") == NULL;
-    int code = backup_dest_open(k, a, path, true, &dest);
-    if (code == EXIT_OK) code = backup_save(k, &o, &is_incomplete);
-    dest_close(&dest);
-    if (code == EXIT_OK && !is_incomplete && o.only == NULL) completion_record(k);
+    int code = backup_save(s->k, &o, &is_incomplete);
+    if (code == EXIT_OK && !is_incomplete && o.only == NULL) completion_record(s->k);
     if (code != EXIT_OK || !is_incomplete) return code;
-    kvctl_say(k, "%s is kept, but is incomplete; next: kvctl doctor, and back up again", path);
+    kvctl_say(s->k, "%s is kept, but is incomplete; next: kvctl doctor, and back up again", s->operand);
     return EXIT_NO_QUORUM;
 }
 
-int backup_create_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+int backup_create_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t)
 {
-    (void)count;
-    return backup_in_default(k, a, words[0], create);
+    return session_run(k, a, words[0], SESSION_CREATES_DEST, create);
 }

@@ -129,19 +129,12 @@ static bool append(struct backup_dir *d, const char *list, json_t *item)
     return out_of_memory(d);
 }
 
-static bool object_found(void *context, const struct dest_object *object)
-{
-    (void)object;
-    *(bool *)context = false;
-    return false;
-}
-
 static bool require_empty(struct backup_dir *d)
 {
-    bool is_empty = true;
-    enum kv_err err = dest_list(d->dest, &(struct dest_listing){d->prefix, .each = object_found, .context = &is_empty});
+    bool has_objects;
+    enum kv_err err = dest_has_objects(d->dest, d->prefix, &has_objects);
     if (err != KV_OK) return dest_failed(d, err);
-    return is_empty || fail(d, KV_BAD_ARGUMENT, d->prefix, "not empty; next: name a new directory for each backup");
+    return !has_objects || fail(d, KV_BAD_ARGUMENT, d->prefix, "not empty; next: name a new directory for each backup");
 }
 
 bool backup_dir_create(struct backup_dir *d, struct dest *dest, const char *prefix)

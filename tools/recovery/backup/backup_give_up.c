@@ -62,18 +62,12 @@ static enum kv_err open_empty(struct session *s, const struct kv_keyspace *k, co
     return err == KV_OK ? fill_run(&s->link, &o) : err;
 }
 
-static void session_begin(struct session *s, struct kvctl *k)
-{
-    session_init(s, k, nullptr);
-    s->link.client = kv_client_of(k->kv);
-}
-
 int give_up_begin(struct kvctl *k, struct given_up *g)
 {
     struct session s;
     struct found d = {0};
     bool is_led = false;
-    session_begin(&s, k);
+    session_init(&s, k, nullptr);
     enum kv_err err = archive_map_refresh(&s.link);
     bool is_known = err == KV_OK && partition_find(&s, g->id, &d, &is_led);
     if (err == KV_OK) err = successor_make(&s, g->id, &d);
@@ -93,7 +87,7 @@ int give_up_end(struct kvctl *k, const struct given_up *g)
     uint32_t count = 0;
     bool is_led;
     if (g->successor == 0 || g->is_standby) return EXIT_OK;
-    session_begin(&s, k);
+    session_init(&s, k, nullptr);
     int code = keyspaces_read(k, &arena, &list, &count);
     for (uint32_t i = 0; code == EXIT_OK && i < count; i++) {
         if (list[i].id != g->keyspace) continue;

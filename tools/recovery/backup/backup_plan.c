@@ -1,7 +1,6 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
-#include "client/wire/resp.h"
 #include "client/wire/zone.h"
 #include "server/backup/restore_plan.h"
 #include "server/commands/collection/element_key.h"
@@ -111,7 +110,6 @@ static int closed_count(struct restore *r, const struct restore_item *item, uint
 {
     struct session s;
     session_init(&s, r->k, NULL);
-    s.link.client = kv_client_of(r->k->kv);
     enum kv_err err = fetch_count_closed(&s.link, item->present, partitions, closed);
     return err == KV_OK ? EXIT_OK : unanswered(r, item, session_fail(&s, err));
 }
@@ -119,17 +117,11 @@ static int closed_count(struct restore *r, const struct restore_item *item, uint
 /* Counting an AP keyspace also shows that every partition has all its owners. */
 static int keys_count(struct restore *r, struct restore_item *item)
 {
-    struct kvctl *k = r->k;
-    struct kv_result result;
-    struct resp_value keys = {0};
-    int code = backup_use(k, item->wanted.name);
+    uint64_t count;
+    int code = backup_keys_count(r->k, item->wanted.name, item->saved.mode == KV_MODE_AP, &count);
     if (code != EXIT_OK) return code;
-    if (item->saved.mode == KV_MODE_AP) kv_set_quorums(k->kv, KV_QUORUM_ALL, KV_QUORUM_DEFAULT);
-    if (kv_command(k->kv, KV_OP_DBSIZE, NULL, 0, &result) != KV_OK) return kvctl_fail(k, &result);
-    if (resp_next(&result.value, SIZE_MAX, &keys) != KV_OK || keys.type != RESP_INTEGER)
-        return refuse(r, item, "cannot be counted; next: kvctl status");
-    item->is_empty = keys.number == 0;
-    return backup_use(k, kv_str("default"));
+    item->is_empty = count == 0;
+    return backup_use(r->k, kv_str("default"));
 }
 
 static int present_check(struct restore *r, struct restore_item *item)
@@ -487,7 +479,6 @@ static int standby_check(struct restore *r)
 {
     struct session s;
     session_init(&s, r->k, NULL);
-    s.link.client = kv_client_of(r->k->kv);
     enum kv_err err = role_require_primary(&s.link, "nothing is restored");
     return err == KV_CONDITION ? session_fail(&s, err) : EXIT_OK;
 }

@@ -6,7 +6,6 @@
 #include <unistd.h>
 
 #include "tools/kvctl/cluster/jobs.h"
-#include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/keyspace/layout.h"
 #include "tools/kvctl/keyspace/zones.h"
 #include "tools/recovery/commands/archive.h"
@@ -15,29 +14,12 @@
  * cluster is told to swap. Users come last, so that no restored limit or password stands in the way. */
 enum { KVLOG_DAMAGED = 4, ZONES_WAIT_MS = 120000 };
 
-static int command(struct kvctl *k, enum kv_op op, const struct kv_slice *args, uint32_t count, struct kv_result *out)
-{
-    return kv_command(k->kv, op, args, count, out) == KV_OK ? EXIT_OK : kvctl_fail(k, out);
-}
-
-static int define(struct kvctl *k, enum kv_op op, const struct kv_keyspace *keyspace)
-{
-    struct kv_buf bytes = {0};
-    struct kv_result result;
-    kv_keyspace_encode(keyspace, &bytes);
-    int code = command(k, op, (struct kv_slice[]){keyspace->name, kv_buf_slice(&bytes)}, 2, &result);
-    kv_buf_free(&bytes);
-    return code == EXIT_OK ? keyspace_await_catalog(k, result.version.index + 1) : code;
-}
-
 /* Sends KSCREATE or KSALTER, and returns once all partitions of the keyspace answer. */
 static int restore_keyspace_define(struct kvctl *k, enum kv_op op, const struct kv_keyspace *wanted)
 {
-    struct kv_result result;
     int code = backup_use(k, kv_str("default"));
-    if (code == EXIT_OK) code = define(k, op, wanted);
-    if (code == EXIT_OK) code = backup_use(k, wanted->name);
-    if (code == EXIT_OK) code = command(k, KV_OP_DBSIZE, NULL, 0, &result);
+    if (code == EXIT_OK) code = backup_define(k, op, wanted);
+    if (code == EXIT_OK) code = backup_keys_count(k, wanted->name, false, &(uint64_t){});
     if (code != EXIT_OK || wanted->target.replicas == 0) return code;
     kvctl_say(k, "keyspace %.*s: %u of its %u replicas, for want of nodes; it gains the others as nodes join",
               (int)wanted->name.size, (const char *)wanted->name.data, wanted->replicas, wanted->target.replicas);
@@ -74,7 +56,7 @@ static int feed_restore(struct kvctl *k, const struct restore_item *item)
     wanted.name = item->wanted.name;
     wanted.id = current->id;
     wanted.alters_feed = true;
-    return define(k, KV_OP_KSALTER, &wanted);
+    return backup_define(k, KV_OP_KSALTER, &wanted);
 }
 
 /* A keyspace that was kept keeps the layout that someone chose for it. Nobody creates `default`, so that gets the saved
@@ -116,9 +98,9 @@ static int staging_start(struct swapping *w)
     int code = session_connect(&w->session);
     if (code == EXIT_OK) code = staging_code(w, archive_map_refresh(&w->session.link));
     if (code == EXIT_OK) code = staging_code(w, staging_begin(&w->staging, names, count, 0));
-    if (code == EXIT_OK && (r->watch = restore_watch_start(r->k, w->staging.record.id, true)) == NULL)
+    if (code == EXIT_OK && (r->watch = restore_watch_start(r->k, w->staging.record.id, r->confirm == NULL)) == NULL)
         code = EXIT_INTERNAL;
-    return code;
+    return code == EXIT_OK && r->confirm != NULL ? r->confirm(r) : code;
 }
 
 /* The keys go first, since the operator gives them up to make room. */
@@ -127,7 +109,8 @@ static int keys_discard(struct restore *r, const struct restore_item *item)
 {
     struct kv_result result;
     int code = backup_use(r->k, item->wanted.name);
-    if (code == EXIT_OK) code = command(r->k, KV_OP_FLUSHDB, NULL, 0, &result);
+    if (code == EXIT_OK && kv_command(r->k->kv, KV_OP_FLUSHDB, NULL, 0, &result) != KV_OK)
+        code = kvctl_fail(r->k, &result);
     if (code == EXIT_OK)
         kvctl_say(r->k, "the keys of keyspace %.*s are deleted", (int)item->wanted.name.size,
                   (const char *)item->wanted.name.data);
@@ -137,15 +120,13 @@ static int keys_discard(struct restore *r, const struct restore_item *item)
 static int hidden_load(struct swapping *w, struct restore_item *item, struct progress *bar, struct backup_totals *sent)
 {
     struct restore *r = w->r;
-    struct kv_result result;
     struct kv_keyspace model = item->wanted;
     if (model.mode == KV_MODE_CP && item->present != NULL) model.id = item->present->id;
     int code = item->discards && !item->is_empty && model.mode == KV_MODE_CP ? keys_discard(r, item) : EXIT_OK;
     if (code == EXIT_OK) code = session_connect(&w->session);
     if (code == EXIT_OK) code = staging_code(w, staging_create(&w->staging, &model, &item->hidden));
     if (code == EXIT_OK) code = restore_await_nodes(r->k);
-    if (code == EXIT_OK) code = backup_use(r->k, item->hidden.name);
-    if (code == EXIT_OK) code = command(r->k, KV_OP_DBSIZE, NULL, 0, &result); /* waits for its partitions */
+    if (code == EXIT_OK) code = backup_keys_count(r->k, item->hidden.name, false, &(uint64_t){});
     return code == EXIT_OK ? restore_load(r, &item->saved, bar, sent) : code;
 }
 
@@ -234,9 +215,9 @@ static int keys_fail(struct swapping *w, int code)
     return code;
 }
 
-static int keys_restore(struct restore *r, struct progress *bar, struct backup_totals *sent)
+int restore_keys(struct restore *r, struct progress *bar, struct backup_totals *sent)
 {
-    struct swapping w = {.r = r, .staging.link = &w.session.link};
+    struct swapping w = {.r = r, .staging = {.link = &w.session.link, .is_of_standby = r->confirm != NULL}};
     session_init(&w.session, r->k, NULL);
     int code = staging_start(&w);
     for (struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++)
@@ -294,7 +275,7 @@ static int rest_restore(struct restore *r)
 
 static int carry_out(struct restore *r, struct progress *bar, struct backup_totals *sent)
 {
-    int code = keys_restore(r, bar, sent);
+    int code = restore_keys(r, bar, sent);
     if (code == EXIT_OK && !r->refills) code = rest_restore(r);
     restore_watch_end(r->watch);
     r->watch = NULL;
@@ -329,8 +310,6 @@ int restore_run(struct restore *r, const struct args *a)
 {
     struct kvctl *k = r->k;
     struct progress bar;
-    enum kv_level level = k->level;
-    k->level = KV_LEVEL_LINEARIZABLE; /* a stale count could take a keyspace for empty */
     progress_start(&bar, k->progress, "restore", 0);
     int code = options_read(r, a);
     if (code == EXIT_OK && r->has_only_users) {
@@ -347,28 +326,23 @@ int restore_run(struct restore *r, const struct args *a)
     }
     backup_dir_close(&r->dir);
     kv_arena_free(&r->arena);
-    k->level = level;
     return code;
 }
 
-static int restore(struct kvctl *k, const struct args *a, const char *location)
+static int restore(struct session *s, const struct args *a)
 {
-    struct dest dest;
-    struct restore r = {.k = k};
-    int code = backup_dest_open(k, a, location, false, &dest);
+    struct restore r = {.k = s->k};
     bool is_archive = args_get(a, "at") != NULL || args_get(a, "follow") != NULL || args_get(a, "timeline") != NULL;
-    if (code == EXIT_OK && !is_archive) code = archive_detect(k, &dest, &is_archive);
-    if (code == EXIT_OK && is_archive) code = archive_restore(k, a, &dest);
-    else if (code == EXIT_OK) code = backup_dir_open(&r.dir, &dest, "") ? restore_run(&r, a) : backup_fail(k, &r.dir);
+    int code = is_archive ? EXIT_OK : archive_detect(s->k, s->dest, &is_archive);
+    if (code != EXIT_OK || is_archive) return code == EXIT_OK ? archive_restore(s, a) : code;
+    code = backup_dir_open(&r.dir, s->dest, "") ? restore_run(&r, a) : backup_fail(s->k, &r.dir);
     backup_dir_close(&r.dir);
-    dest_close(&dest);
     return code;
 }
 
-int backup_restore_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+int backup_restore_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t)
 {
-    (void)count;
-    return backup_in_default(k, a, words[0], restore);
+    return session_run(k, a, words[0], SESSION_OPENS_DEST, restore);
 }
 
 /* ---- rebuild ---- */

@@ -28,17 +28,22 @@ static bool is_replaced(const struct restore *r, uint32_t keyspace)
     return false;
 }
 
+enum saga_action : uint8_t { SAGAS_CHECK, SAGAS_FORGET, SAGAS_DROP };
+
 /* `brief` is as JOBLIST has it. */
-static int present_judge(struct restore *r, const struct kv_job *brief, bool forgets, struct kv_arena *arena)
+static int present_judge(struct restore *r, const struct kv_job *brief, enum saga_action action, struct kv_arena *arena)
 {
     char digits[21];
-    struct kv_slice args[] = {kv_str("forget"), kv_slice(digits, kv_format_i64((int64_t)brief->id, digits))};
+    bool forgets = action == SAGAS_FORGET, drops = action == SAGAS_DROP;
+    struct kv_slice args[] = {kv_str(drops ? "drop" : "forget"),
+                              kv_slice(digits, kv_format_i64((int64_t)brief->id, digits))};
     struct kv_result result;
     struct kv_job job;
     struct kv_saga saga;
-    if (kv_job_has_ended(brief) != forgets) return EXIT_OK;
-    enum kv_err err = kv_command(r->k->kv, KV_OP_JOBSHOW, args + 1, 1, &result);
-    if (err != KV_OK) return err == KV_NOT_FOUND ? EXIT_OK : kvctl_fail(r->k, &result);
+    if (!drops && kv_job_has_ended(brief) != forgets) return EXIT_OK;
+    enum kv_err err = drops ? kv_command(r->k->kv, KV_OP_SAGARESTORE, args, 2, &result)
+                            : kv_command(r->k->kv, KV_OP_JOBSHOW, args + 1, 1, &result);
+    if (err != KV_OK || drops) return err == KV_OK || err == KV_NOT_FOUND ? EXIT_OK : kvctl_fail(r->k, &result);
     if (kv_job_decode(kv_arena_copy(arena, result.value), arena, &job) != KV_OK ||
         kv_saga_decode(job.saga, arena, &saga) != KV_OK) {
         kvctl_say(r->k, "saga %" PRIu64 " does not parse", brief->id);
@@ -57,7 +62,7 @@ static int present_judge(struct restore *r, const struct kv_job *brief, bool for
     return kv_command(r->k->kv, KV_OP_SAGARESTORE, args, 2, &result) == KV_OK ? EXIT_OK : kvctl_fail(r->k, &result);
 }
 
-static int present_walk(struct restore *r, bool forgets)
+static int present_walk(struct restore *r, enum saga_action action)
 {
     struct kv_arena arena = {0};
     struct kv_result result;
@@ -68,7 +73,7 @@ static int present_walk(struct restore *r, bool forgets)
     struct kv_slice list = kv_arena_copy(&arena, result.value);
     int code = list.data != NULL && resp_next(&list, SIZE_MAX, &v) == KV_OK ? EXIT_OK : EXIT_INTERNAL;
     while (code == EXIT_OK && resp_next(&list, SIZE_MAX, &v) == KV_OK)
-        code = kv_job_decode(v.text, &arena, &job) == KV_OK ? present_judge(r, &job, forgets, &arena) : EXIT_INTERNAL;
+        code = kv_job_decode(v.text, &arena, &job) == KV_OK ? present_judge(r, &job, action, &arena) : EXIT_INTERNAL;
     kv_arena_free(&arena);
     return code;
 }
@@ -105,16 +110,17 @@ static int saga_restore(struct restore *r, struct keyspaces now, struct kv_slice
     struct kv_job job, restored;
     struct kv_saga saga;
     bool is_touched = false;
+    const char *origin = r->is_promotion ? "former primary" : "backup";
     if (kv_job_decode(row, &r->arena, &job) != KV_OK || kv_saga_decode(job.saga, &r->arena, &saga) != KV_OK) {
-        kvctl_say(r->k, "a saga of the backup does not parse");
+        kvctl_say(r->k, "a saga of the %s does not parse", origin);
         return EXIT_CONDITION;
     }
     if (steps_translate(r, now, &saga, &is_touched) < saga.step_count) {
         if (is_touched && !kv_job_has_ended(&job))
             kvctl_say(r->k,
-                      "saga %" PRIu64 " of the backup stays half done, with %" PRIu64
+                      "saga %" PRIu64 " of the %s stays half done, with %" PRIu64
                       " or one more of its %u steps: not all its keyspaces are restored under their names",
-                      job.id, job.done - (job.result != 0), saga.step_count);
+                      job.id, origin, job.done - (job.result != 0), saga.step_count);
         return EXIT_OK;
     }
     struct kv_buf steps = {0}, bytes = {0};
@@ -125,7 +131,7 @@ static int saga_restore(struct restore *r, struct keyspaces now, struct kv_slice
     int code = steps.failed || bytes.failed ? EXIT_INTERNAL
                                             : jobs_call(r->k, KV_OP_SAGARESTORE, args, 2, &r->arena, &restored);
     if (code == EXIT_OK && !kv_job_has_ended(&job) && !r->k->quiet)
-        kvctl_say(r->k, "saga %" PRIu64 " of the backup is saga %" PRIu64 " here, and is %s", job.id, restored.id,
+        kvctl_say(r->k, "saga %" PRIu64 " of the %s is saga %" PRIu64 " here, and is %s", job.id, origin, restored.id,
                   kv_saga_state_text(&restored));
     kv_buf_free(&steps);
     kv_buf_free(&bytes);
@@ -208,7 +214,12 @@ static int settings_restore(struct restore *r, struct kv_slice text)
 
 int restore_sagas_check(struct restore *r)
 {
-    return r->refills ? EXIT_OK : present_walk(r, false);
+    return r->refills ? EXIT_OK : present_walk(r, SAGAS_CHECK);
+}
+
+int restore_sagas_drop(struct restore *r)
+{
+    return present_walk(r, SAGAS_DROP);
 }
 
 int restore_state_check(struct restore *r)
@@ -235,7 +246,7 @@ int restore_state(struct restore *r, enum restore_state_part part)
     if (!backup_catalog_read(&r->dir, &r->arena, &rows, &count)) return backup_fail(r->k, &r->dir);
     int code = backup_use(r->k, kv_str("default"));
     if (code == EXIT_OK && has_sagas) code = keyspaces_read(r->k, &r->arena, &now.list, &now.count);
-    if (code == EXIT_OK && has_sagas) code = present_walk(r, true);
+    if (code == EXIT_OK && has_sagas) code = present_walk(r, SAGAS_FORGET);
     for (const struct backup_catalog_row *row = rows; code == EXIT_OK && row < rows + count; row++) {
         enum state_saving saving = state_of_catalog_row(row->key);
         if (saving == STATE_JOB && has_sagas) code = saga_restore(r, now, row->payload);

@@ -199,54 +199,48 @@ static int forget(struct session *s, const struct restore_list *, uint32_t id)
     return code;
 }
 
-static int run(struct kvctl *k, const char *word,
-               int (*work)(struct session *s, const struct restore_list *list, uint32_t id))
+static int run(struct session *s, int (*work)(struct session *s, const struct restore_list *list, uint32_t id))
 {
     uint64_t id = 0;
-    if (word != nullptr && (!kv_parse_u64(kv_str(word), &id) || id == 0 || id > UINT32_MAX))
-        return kvctl_usage(k, "%.40s: not the id of a restore; next: kvctl backup restores", word);
-    struct session s;
+    if (s->operand != nullptr && (!kv_parse_u64(kv_str(s->operand), &id) || id == 0 || id > UINT32_MAX))
+        return kvctl_usage(s->k, "%.40s: not the id of a restore; next: kvctl backup restores", s->operand);
     struct kv_arena arena = {0};
     struct restore_list list = {0};
-    enum kv_level level = k->level;
-    k->level = KV_LEVEL_LINEARIZABLE;
-    session_init(&s, k, nullptr);
-    int code = session_connect(&s);
-    enum kv_err err = code == EXIT_OK ? restores_read(&s.link, &arena, &list) : KV_OK;
-    if (code == EXIT_OK) code = err == KV_OK ? work(&s, &list, (uint32_t)id) : session_fail(&s, err);
+    int code = session_connect(s);
+    enum kv_err err = code == EXIT_OK ? restores_read(&s->link, &arena, &list) : KV_OK;
+    if (code == EXIT_OK) code = err == KV_OK ? work(s, &list, (uint32_t)id) : session_fail(s, err);
     kv_arena_free(&arena);
-    k->level = level;
     return code;
 }
 
-static int restores_in_default(struct kvctl *k, const struct args *, const char *)
+static int restores_in_session(struct session *s, const struct args *)
 {
-    return run(k, nullptr, list_print);
+    return run(s, list_print);
 }
 
-static int undo_in_default(struct kvctl *k, const struct args *, const char *word)
+static int undo_in_session(struct session *s, const struct args *)
 {
-    return run(k, word, undo);
+    return run(s, undo);
 }
 
-static int forget_in_default(struct kvctl *k, const struct args *, const char *word)
+static int forget_in_session(struct session *s, const struct args *)
 {
-    return run(k, word, forget);
+    return run(s, forget);
 }
 
 int backup_restores_run(struct kvctl *k, const struct args *a, const char *const *, uint32_t)
 {
-    return backup_in_default(k, a, nullptr, restores_in_default);
+    return session_run(k, a, nullptr, SESSION_NO_DEST, restores_in_session);
 }
 
 int backup_undo_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     if (args_get(a, "keyspace") != nullptr)
         return kvctl_usage(k, "a restore is undone as a whole; leave out --keyspace");
-    return backup_in_default(k, a, count > 0 ? words[0] : nullptr, undo_in_default);
+    return session_run(k, a, count > 0 ? words[0] : nullptr, SESSION_NO_DEST, undo_in_session);
 }
 
 int backup_forget_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t)
 {
-    return backup_in_default(k, a, words[0], forget_in_default);
+    return session_run(k, a, words[0], SESSION_NO_DEST, forget_in_session);
 }

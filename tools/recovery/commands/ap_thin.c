@@ -1,5 +1,3 @@
-#include <stdio.h>
-
 #include "tools/recovery/archive/retention.h"
 #include "tools/recovery/archive/timeline.h"
 #include "tools/recovery/commands/archive.h"
@@ -29,36 +27,19 @@ static bool is_spare(const struct ap_backup *b, uint64_t newest_ms, uint64_t bas
            are_alike(b, b + 1);
 }
 
-struct deletion {
-    struct archive_link *link;
-    enum kv_err err;
-};
-
-static void file_delete(void *argument, const char *name)
+static enum kv_err backup_delete(struct session *s, const struct ap_backup *b)
 {
-    struct deletion *d = argument;
-    if (d->err == KV_OK && dest_name_is_valid(name)) d->err = archive_remove(d->link, name);
-}
-
-/* The manifest goes first, so that no restore chooses a backup that lacks files. */
-static enum kv_err backup_delete(struct archive_link *l, const struct ap_backup *b)
-{
-    char manifest[DEST_NAME_BYTES + sizeof "manifest.json"];
-    struct deletion d = {.link = l};
     bool is_leased = false;
-    enum kv_err err = archive_is_leased(l, moment_now_ms(), &is_leased);
+    enum kv_err err = archive_is_leased(&s->link, moment_now_ms(), &is_leased);
     if (err != KV_OK || is_leased) return err != KV_OK ? err : KV_BUSY;
-    (void)snprintf(manifest, sizeof manifest, "%smanifest.json", b->prefix);
-    file_delete(&d, manifest);
-    err = l->store->list(l->context, b->prefix, NULL, file_delete, &d);
-    return err != KV_OK ? err : d.err;
+    return ap_backups_prune(s, b->timeline, b->time_ms - 1, b->time_ms + 1);
 }
 
 static enum kv_err series_thin(struct session *s, const struct ap_backup *all, size_t count, uint64_t base_every_ms)
 {
     enum kv_err err = KV_OK;
     for (size_t i = 1; err == KV_OK && !s->link.refuses_deletions && i + RECENT_COUNT < count; i++)
-        if (is_spare(&all[i], all[count - 1].time_ms, base_every_ms)) err = backup_delete(&s->link, &all[i]);
+        if (is_spare(&all[i], all[count - 1].time_ms, base_every_ms)) err = backup_delete(s, &all[i]);
     return err;
 }
 

@@ -31,24 +31,27 @@ int archive_demote_run(struct kvctl *k, const struct args *a, const char *const 
 int archive_before_drop(struct kvctl *k, const struct kv_keyspace *keyspace, bool force);
 int archive_detect(const struct kvctl *k, struct dest *dest, bool *is_archive);
 int archive_verify(struct kvctl *k, struct dest *dest);
-int archive_restore(struct kvctl *k, const struct args *a, struct dest *dest); /* `k` is set to `default` */
 
 struct session {
     struct kvctl *k;
-    struct dest *dest;
+    struct dest *dest;   /* NULL: it has none */
+    const char *operand; /* of session_run() */
     struct archive_link link;
     bool is_of_store;             /* the last error */
     char said[ARCHIVE_WHY_BYTES]; /* the last trouble */
     bool is_exclusive;            /* The store has proved that it creates an object only once. */
     bool has_told_of_lease;       /* The user has been told that no lease can be taken. */
 };
-void session_init(struct session *s, struct kvctl *k, struct dest *dest);
+void session_init(struct session *s, struct kvctl *k,
+                  struct dest *dest);   /* It takes k's connection, if that is open. */
 int session_connect(struct session *s); /* to `default`; again after anything that may have closed the connection */
 enum kv_err session_stored(struct session *s, enum kv_err err); /* takes over the result of a call of the dest */
 int session_fail(const struct session *s, enum kv_err err);
 void session_warn(struct session *s, const char *text); /* unless it was the last; "" ends a trouble */
-/* Opens the dest, and runs the command with `k` set to `default`. */
-int session_run(struct kvctl *k, const struct args *a, const char *location, bool creates,
+/* Runs a command with `k` set to `default`, because its --keyspace need not exist, and to linearizable reads. Then it
+ * sets `k` back. Unless the command needs no dest, the operand names that. */
+enum session_dest : uint8_t { SESSION_NO_DEST, SESSION_OPENS_DEST, SESSION_CREATES_DEST };
+int session_run(struct kvctl *k, const struct args *a, const char *operand, enum session_dest use,
                 int (*run)(struct session *s, const struct args *a));
 
 /* Takes a lease (client/retention.h), which a thread renews. NULL: there is none, because the archive cannot be read or
@@ -105,9 +108,12 @@ void size_sample_take(struct size_sample *s, const struct store_op *op);
 uint64_t size_sample_bytes(const struct size_sample *s, uint32_t keyspace);
 void size_sample_free(struct size_sample *s);
 
-/* restore.c. Tells the user if the keyspace gets an earlier moment than the replay's. */
+/* restore.c */
+int archive_restore(struct session *s, const struct args *a);
+/* Gives the manifest of r->dir the replay's catalog and users. It makes a manifest if there is none. */
+int archive_catalog_describe(const struct replay *replay, struct restore *r);
+/* Tells the user if the keyspace gets an earlier moment than the replay's. */
 void archive_lag_tell(const struct kvctl *k, const struct replay *replay, const struct kv_keyspace *keyspace);
-int standby_follow(struct session *s, const struct args *a);
 
 /* site.c. The archiver and the follower return SITE_SWAPS when the cluster's role asks for the other one. */
 enum { SITE_SWAPS = -1 };

@@ -49,17 +49,10 @@ static int options_read(struct kvctl *k, const struct args *a, struct retention 
     return kvctl_usage(k, "--keep may be at most %d times --base-every", RETENTION_BASES_MAX);
 }
 
-static bool object_found(void *context, const struct dest_object *object)
-{
-    (void)object;
-    *(bool *)context = true;
-    return false;
-}
-
 static int place_check(struct session *s)
 {
     bool is_archive = false, has_objects = false;
-    enum kv_err err = dest_list(s->dest, &(struct dest_listing){.each = object_found, .context = &has_objects});
+    enum kv_err err = dest_has_objects(s->dest, "", &has_objects);
     int code = err == KV_OK ? archive_detect(s->k, s->dest, &is_archive) : backup_dest_fail(s->k, s->dest, err);
     if (code != EXIT_OK || is_archive || !has_objects) return code;
     return kvctl_usage(s->k, "%s is neither empty nor an archive; next: name a new directory", s->dest->location);
@@ -279,7 +272,7 @@ static int follow(struct session *s, const struct args *a)
 int archive_follow_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)count;
-    return session_run(k, a, words[0], true, follow);
+    return session_run(k, a, words[0], SESSION_CREATES_DEST, follow);
 }
 
 static int adoption_print(struct kvctl *k, uint32_t timeline, bool has_forked)
@@ -313,26 +306,22 @@ static int adopt(struct session *s, const struct args *)
 
 int archive_adopt_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t)
 {
-    return session_run(k, a, words[0], false, adopt);
+    return session_run(k, a, words[0], SESSION_OPENS_DEST, adopt);
 }
 
-static int unfollow(struct kvctl *k, const struct args *a, const char *path)
+static int unfollow(struct session *s, const struct args *)
 {
-    (void)a, (void)path;
-    struct session s;
-    session_init(&s, k, NULL);
-    int code = session_connect(&s);
-    enum kv_err err = code == EXIT_OK ? archiver_retire(&s.link) : KV_OK;
-    if (code == EXIT_OK && err == KV_OK) err = role_waive_archiver(&s.link);
-    if (err != KV_OK) return session_fail(&s, err);
-    if (code == EXIT_OK && k->format != FORMAT_JSON) puts("the cluster is not archived any more");
+    int code = session_connect(s);
+    enum kv_err err = code == EXIT_OK ? archiver_retire(&s->link) : KV_OK;
+    if (code == EXIT_OK && err == KV_OK) err = role_waive_archiver(&s->link);
+    if (err != KV_OK) return session_fail(s, err);
+    if (code == EXIT_OK && s->k->format != FORMAT_JSON) puts("the cluster is not archived any more");
     return code;
 }
 
-int archive_unfollow_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
+int archive_unfollow_run(struct kvctl *k, const struct args *a, const char *const *, uint32_t)
 {
-    (void)words, (void)count;
-    return backup_in_default(k, a, NULL, unfollow);
+    return session_run(k, a, nullptr, SESSION_NO_DEST, unfollow);
 }
 
 int archive_before_drop(struct kvctl *k, const struct kv_keyspace *keyspace, bool force)
@@ -340,7 +329,6 @@ int archive_before_drop(struct kvctl *k, const struct kv_keyspace *keyspace, boo
     struct session s;
     if (keyspace->mode != KV_MODE_CP || keyspace->is_protected || kv_keyspace_is_default(keyspace)) return EXIT_OK;
     session_init(&s, k, NULL);
-    s.link.client = kv_client_of(k->kv);
     if (archive_drain(&s.link, keyspace, k->timeout_given ? k->timeout_ms : DRAIN_MS) == KV_OK) return EXIT_OK;
     if (force) kvctl_say(k, "%s; dropping it all the same", s.link.why);
     else kvctl_say(k, "nothing is dropped: %s; next: kvctl doctor, or --force to give them up", s.link.why);

@@ -136,17 +136,16 @@ static enum kv_err newest_survey(struct archive_link *l, struct archive_chunk *n
 static int list(struct session *s, const struct args *a)
 {
     (void)a;
-    struct archive_chunk *newest = calloc(1, sizeof *newest);
-    if (newest == NULL) return EXIT_INTERNAL;
-    struct listing l = {.state = &newest->state, .is_json = s->k->format == FORMAT_JSON};
+    struct archive_chunk newest = {};
+    struct listing l = {.state = &newest.state, .is_json = s->k->format == FORMAT_JSON};
     uint64_t damaged = 0;
-    enum kv_err err = newest_survey(&s->link, newest, &damaged);
+    enum kv_err err = newest_survey(&s->link, &newest, &damaged);
     if (l.is_json) l.json = output_record(&l.text);
     if (l.is_json) kv_json_array(&l.json, "ranges");
     if (err == KV_OK) ranges_print(&l);
     if (l.is_json) kv_json_array_end(&l.json);
     if (l.is_json) kv_json_array(&l.json, "behind");
-    if (err == KV_OK) lags_print(&l, newest->cursors);
+    if (err == KV_OK) lags_print(&l, newest.cursors);
     if (l.is_json) kv_json_array_end(&l.json);
     if (l.is_json) kv_json_array(&l.json, "events");
     if (err == KV_OK) err = s->link.store->list(s, ARCHIVE_EVENTS, NULL, event_print, &l);
@@ -155,15 +154,14 @@ static int list(struct session *s, const struct args *a)
     if (l.is_json) output_record_end(&l.json);
     int code = err == KV_OK ? kvctl_print(s->k, &l.text) : session_fail(s, err);
     kv_buf_free(&l.text);
-    kv_buf_free(&newest->bytes);
-    free(newest);
+    archive_chunk_forget(&newest);
     return code;
 }
 
 int archive_list_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t count)
 {
     (void)count;
-    return session_run(k, a, words[0], false, list);
+    return session_run(k, a, words[0], SESSION_OPENS_DEST, list);
 }
 
 /* ---- verify ---- */

@@ -34,13 +34,11 @@ static void *renew(void *argument)
 static bool lease_prepare(struct session *s, struct archive_lease *out)
 {
     uint64_t id;
-    struct archive_chunk *newest = calloc(1, sizeof *newest);
-    if (newest == NULL) return false;
-    bool is_read = archive_chunk_read_newest(&s->link, newest) == KV_OK;
+    struct archive_chunk newest = {};
+    bool is_read = archive_chunk_read_newest(&s->link, &newest) == KV_OK;
     randombytes_buf(&id, sizeof id);
-    if (is_read) *out = archive_lease_make(&newest->state, id);
-    kv_buf_free(&newest->bytes);
-    free(newest);
+    if (is_read) *out = archive_lease_make(&newest.state, id);
+    archive_chunk_forget(&newest);
     return is_read;
 }
 

@@ -130,30 +130,27 @@ static enum kv_err absent_list(void *context, const char *, const char *, void (
 }
 
 /* A store that has failed once is not asked again, since each request might wait long for it. */
-static int promote_in(struct kvctl *k, const struct args *a, const char *location)
+static int promote_in(struct session *s, const struct args *a)
 {
     static const struct archive_store none = {
         .create = absent_write, .put = absent_write, .get = absent_get, .remove = absent_remove, .list = absent_list};
     struct dest dest;
-    struct session s;
     bool is_archive = false;
-    enum kv_level level = k->level;
-    k->level = KV_LEVEL_LINEARIZABLE;
-    session_init(&s, k, &dest);
-    bool is_open =
-        backup_dest_open(k, a, location, false, &dest) == EXIT_OK && archive_detect(k, &dest, &is_archive) == EXIT_OK;
-    if (!is_open) s.link.store = &none;
-    struct lease *lease = is_archive ? lease_take(&s, a) : nullptr;
-    int code = standby_job_run(&s, a, promote);
+    s->dest = &dest;
+    if (backup_dest_open(s->k, a, s->operand, false, &dest) != EXIT_OK ||
+        archive_detect(s->k, &dest, &is_archive) != EXIT_OK)
+        s->link.store = &none;
+    struct lease *lease = is_archive ? lease_take(s, a) : nullptr;
+    int code = standby_job_run(s, a, promote);
     lease_release(lease);
     dest_close(&dest);
-    k->level = level;
+    s->dest = nullptr;
     return code;
 }
 
 int archive_promote_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t)
 {
-    return backup_in_default(k, a, words[0], promote_in);
+    return session_run(k, a, words[0], SESSION_NO_DEST, promote_in);
 }
 
 /* ---- a switchover ---- */
@@ -185,7 +182,7 @@ static int switchover_in(struct session *s, const struct args *a)
 
 int archive_switchover_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t)
 {
-    return session_run(k, a, words[0], false, switchover_in);
+    return session_run(k, a, words[0], SESSION_OPENS_DEST, switchover_in);
 }
 
 /* ---- a demotion ---- */
@@ -208,5 +205,5 @@ static int demote(struct session *s, const struct args *a)
 
 int archive_demote_run(struct kvctl *k, const struct args *a, const char *const *words, uint32_t)
 {
-    return session_run(k, a, words[0], false, demote);
+    return session_run(k, a, words[0], SESSION_OPENS_DEST, demote);
 }

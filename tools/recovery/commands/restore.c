@@ -1,6 +1,5 @@
 #include <stdlib.h>
 
-#include "client/wire/resp.h"
 #include "server/commands/catalog/exec_access.h"
 #include "server/commands/catalog/restore_record.h"
 #include "tools/kvctl/keyspace/zones.h"
@@ -60,10 +59,11 @@ static bool rows_describe(const struct archive_rows *catalog, struct backup_dir 
     return ok;
 }
 
-static int catalog_describe(struct replay *replay, struct restore *r)
+int archive_catalog_describe(const struct replay *replay, struct restore *r)
 {
     struct access_table table = {0};
     struct kv_slice text;
+    if (r->dir.manifest == NULL) r->dir.manifest = json_pack("{s:[],s:[],s:[]}", "keyspaces", "files", "warnings");
     if (!rows_describe(&replay->catalog, &r->dir)) return backup_fail(r->k, &r->dir);
     if (!replay_catalog_get(replay, kv_str(EXEC_ROW_ACCESS), &text)) return EXIT_OK;
     enum kv_err err = access_table_parse(text, &table);
@@ -79,16 +79,12 @@ static int archive_describe(struct session *s, struct replay *replay, struct res
 {
     enum kv_err err = ap_backup_at(s, replay->base.timeline, replay->moment_ms, ap);
     if (err != KV_OK) return session_fail(s, err);
-    if (ap->prefix[0] != '\0') {
-        if (!backup_dir_open(&r->dir, s->dest, ap->prefix)) return backup_fail(s->k, &r->dir);
-    } else {
-        r->dir = (struct backup_dir){.dest = s->dest, .prefix = ""};
-        r->dir.manifest = json_pack("{s:[],s:[],s:[]}", "keyspaces", "files", "warnings");
-    }
-    for (uint32_t i = 0; i < count; i++) ap_match(r, replay, &list[i], ap);
+    r->dir = (struct backup_dir){.dest = s->dest, .prefix = ""};
+    if (ap->prefix[0] != '\0' && !backup_dir_open(&r->dir, s->dest, ap->prefix)) return backup_fail(s->k, &r->dir);
+    int code = archive_catalog_describe(replay, r);
+    for (uint32_t i = 0; code == EXIT_OK && i < count; i++) ap_match(r, replay, &list[i], ap);
     json_array_clear(json_object_get(r->dir.manifest, "keyspaces"));
     for (uint32_t i = 0; i < count; i++) backup_dir_add_keyspace(&r->dir, &list[i]);
-    int code = catalog_describe(replay, r);
     if (code != EXIT_OK || r->dir.manifest != NULL) return code;
     kvctl_say(s->k, "out of memory");
     return EXIT_INTERNAL;
@@ -151,19 +147,6 @@ static uint64_t keys_bytes(struct restore *r, const struct restore_item *item)
     return size_sample_bytes(&((struct job *)r->context)->sizes, item->saved.id);
 }
 
-static int keys_count(struct restore *r, struct backup_totals *sent)
-{
-    int code = EXIT_OK;
-    for (const struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++) {
-        struct kv_result result;
-        struct resp_value keys;
-        if (item->saved.mode != KV_MODE_CP || (code = backup_use(r->k, item->hidden.name)) != EXIT_OK) continue;
-        if (kv_command(r->k->kv, KV_OP_DBSIZE, NULL, 0, &result) != KV_OK) code = kvctl_fail(r->k, &result);
-        else if (resp_next(&result.value, SIZE_MAX, &keys) == KV_OK) sent->keys += (uint64_t)keys.number;
-    }
-    return code;
-}
-
 static bool turn_unless_cancelled(void *context)
 {
     struct job *j = container_of(context, struct job, session);
@@ -193,8 +176,13 @@ static int keys_replay(struct restore *r, struct backup_totals *sent)
     s->link.turn = j->turn;
     sent->bytes += l->bytes;
     if (code == EXIT_OK) code = restore_watch_code(r->watch, NULL);
-    if (code != EXIT_OK) return code;
-    return err == KV_OK ? keys_count(r, sent) : session_fail(s, err);
+    if (code == EXIT_OK && err != KV_OK) code = session_fail(s, err);
+    for (const struct restore_item *item = r->items; code == EXIT_OK && item < r->items + r->item_count; item++) {
+        uint64_t keys = 0;
+        if (item->saved.mode == KV_MODE_CP) code = backup_keys_count(r->k, item->hidden.name, false, &keys);
+        sent->keys += keys;
+    }
+    return code;
 }
 
 static int uncovered(const struct session *s, const struct archive_state *state, uint64_t moment_ms)
@@ -336,18 +324,16 @@ static int restore_at(struct job *j, const struct args *a)
     return code == EXIT_OK ? omission : code;
 }
 
-int archive_restore(struct kvctl *k, const struct args *a, struct dest *dest)
+int archive_restore(struct session *s, const struct args *a)
 {
+    if (args_get(a, "follow") != NULL) return site_serve(s, a, false);
     struct job *j = calloc(1, sizeof *j);
     if (j == NULL) return EXIT_INTERNAL;
-    enum kv_level level = k->level;
-    k->level = KV_LEVEL_LINEARIZABLE;
-    session_init(&j->session, k, dest);
+    session_init(&j->session, s->k, s->dest);
     j->replay.link = j->replay.loader.link = &j->session.link;
-    int code = args_get(a, "follow") != NULL ? standby_follow(&j->session, a) : restore_at(j, a);
+    int code = restore_at(j, a);
     replay_close(&j->replay);
     size_sample_free(&j->sizes);
     free(j);
-    k->level = level;
     return code;
 }

@@ -130,6 +130,7 @@ void session_init(struct session *s, struct kvctl *k, struct dest *dest)
                                                .begin = call_begin};
     *s = (struct session){
         .k = k, .dest = dest, .link = {.turn = turn, .guessed = guess_print, .store = &store, .context = s}};
+    if (k->kv != nullptr) s->link.client = kv_client_of(k->kv);
 }
 
 int session_connect(struct session *s)
@@ -154,35 +155,30 @@ void session_warn(struct session *s, const char *text)
     (void)snprintf(s->said, sizeof s->said, "%s", text);
 }
 
-int session_run(struct kvctl *k, const struct args *a, const char *location, bool creates,
+int session_run(struct kvctl *k, const struct args *a, const char *operand, enum session_dest use,
                 int (*run)(struct session *s, const struct args *a))
 {
     char chosen[sizeof k->keyspace];
-    struct dest dest;
+    struct dest dest = {};
     struct session s;
     enum kv_level level = k->level;
     memcpy(chosen, k->keyspace, sizeof chosen);
-    k->level = KV_LEVEL_LINEARIZABLE;
-    session_init(&s, k, &dest);
-    int code = backup_dest_open(k, a, location, creates, &dest);
+    kvctl_close(k);
+    k->keyspace[0] = '\0';
+    k->level = KV_LEVEL_LINEARIZABLE; /* A stale count could take a keyspace for empty. */
+    session_init(&s, k, use != SESSION_NO_DEST ? &dest : nullptr);
+    s.operand = operand;
+    int code = s.dest != nullptr ? backup_dest_open(k, a, operand, use == SESSION_CREATES_DEST, &dest) : EXIT_OK;
     if (code == EXIT_OK) code = run(&s, a);
-    dest_close(&dest);
+    if (use != SESSION_NO_DEST) dest_close(&dest);
     kvctl_close(k);
     memcpy(k->keyspace, chosen, sizeof chosen);
     k->level = level;
     return code;
 }
 
-static bool chunk_found(void *context, const struct dest_object *object)
-{
-    (void)object;
-    *(bool *)context = true;
-    return false;
-}
-
 int archive_detect(const struct kvctl *k, struct dest *dest, bool *is_archive)
 {
-    *is_archive = false;
-    enum kv_err err = dest_list(dest, &(struct dest_listing){ARCHIVE_LOG, .each = chunk_found, .context = is_archive});
+    enum kv_err err = dest_has_objects(dest, ARCHIVE_LOG, is_archive);
     return err == KV_OK ? EXIT_OK : backup_dest_fail(k, dest, err);
 }

@@ -18,11 +18,6 @@ int site_serve(struct session *s, const struct args *a, bool archives)
     }
 }
 
-int standby_follow(struct session *s, const struct args *a)
-{
-    return site_serve(s, a, false);
-}
-
 /* Reads the role, and keeps the cause of the last failure. */
 static bool role_peek(struct session *s, struct role_row *row)
 {

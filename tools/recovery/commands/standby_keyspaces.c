@@ -1,4 +1,3 @@
-#include "client/wire/resp.h"
 #include "client/wire/zone.h"
 #include "server/backup/restore_plan.h"
 #include "tools/kvctl/data/feed.h"
@@ -19,27 +18,6 @@ static struct standby_job *job_of(struct standby *s)
     return container_of(s, struct standby_job, standby);
 }
 
-static int define(struct kvctl *k, enum kv_op op, const struct kv_keyspace *wanted)
-{
-    struct kv_buf bytes = {};
-    struct kv_result result;
-    kv_keyspace_encode(wanted, &bytes);
-    enum kv_err err = kv_command(k->kv, op, (struct kv_slice[]){wanted->name, kv_buf_slice(&bytes)}, 2, &result);
-    kv_buf_free(&bytes);
-    return err == KV_OK ? keyspace_await_catalog(k, result.version.index + 1) : kvctl_fail(k, &result);
-}
-
-static int keys_count(struct kvctl *k, struct kv_slice name, int64_t *count)
-{
-    struct kv_result result;
-    struct resp_value keys = {};
-    int code = backup_use(k, name);
-    if (code != EXIT_OK) return code;
-    if (kv_command(k->kv, KV_OP_DBSIZE, nullptr, 0, &result) != KV_OK) return kvctl_fail(k, &result);
-    *count = resp_next(&result.value, SIZE_MAX, &keys) == KV_OK && keys.type == RESP_INTEGER ? keys.number : -1;
-    return EXIT_OK;
-}
-
 enum kv_err standby_require_empty(struct standby *s)
 {
     struct standby_job *j = job_of(s);
@@ -49,8 +27,8 @@ enum kv_err standby_require_empty(struct standby *s)
     uint32_t count = 0;
     int code = keyspaces_read(k, &arena, &list, &count);
     for (uint32_t i = 0; code == EXIT_OK && i < count; i++) {
-        int64_t keys = 0;
-        code = keys_count(k, list[i].name, &keys);
+        uint64_t keys = 0;
+        code = backup_keys_count(k, list[i].name, false, &keys);
         if (code != EXIT_OK || keys == 0) continue;
         kvctl_say(k,
                   "nothing is replayed: keyspace %.*s is not empty; next: --force, to delete all keys of the cluster",
@@ -115,7 +93,7 @@ static int keyspace_create(struct standby_job *j, const struct kv_keyspace *sour
     struct kv_keyspace wanted = {};
     int code = definition_fit(j, source, &wanted);
     wanted.is_born_held = true;
-    if (code == EXIT_OK) code = define(j->session->k, KV_OP_KSCREATE, &wanted);
+    if (code == EXIT_OK) code = backup_define(j->session->k, KV_OP_KSCREATE, &wanted);
     return code == EXIT_OK && source->mode == KV_MODE_AP ? ap_release(j, source->name) : code;
 }
 
@@ -158,7 +136,7 @@ static int default_place(struct standby_job *j, const struct kv_keyspace *source
     int code = definition_fit(j, source, &fitted);
     if (code != EXIT_OK) return code;
     struct kv_keyspace wanted = restore_default_alteration(present, 1, &fitted);
-    return define(j->session->k, KV_OP_KSALTER, &wanted);
+    return backup_define(j->session->k, KV_OP_KSALTER, &wanted);
 }
 
 static int definition_alter(struct standby_job *j, const struct kv_keyspace *source, const struct kv_keyspace *present)
@@ -172,7 +150,7 @@ static int definition_alter(struct standby_job *j, const struct kv_keyspace *sou
     if (retention_ms == 0 || retention_ms == present->idempotency_retention_ms) return EXIT_OK;
     wanted.based_on = kv_keyspace_digest(present);
     wanted.idempotency_retention_ms = retention_ms;
-    return define(k, KV_OP_KSALTER, &wanted);
+    return backup_define(k, KV_OP_KSALTER, &wanted);
 }
 
 /* A feed waits for the promotion, since a replay's changes are no events. */
@@ -186,8 +164,8 @@ static int options_alter(struct standby_job *j, const struct kv_keyspace *source
     strictness.strict = source->strict;
     strictness.sloppy = !source->strict;
     strictness.alters_strict = source->mode == KV_MODE_AP && source->strict != present->strict;
-    if (feed.alters_feed) code = define(k, KV_OP_KSALTER, &feed);
-    if (code == EXIT_OK && strictness.alters_strict) code = define(k, KV_OP_KSALTER, &strictness);
+    if (feed.alters_feed) code = backup_define(k, KV_OP_KSALTER, &feed);
+    if (code == EXIT_OK && strictness.alters_strict) code = backup_define(k, KV_OP_KSALTER, &strictness);
     if (code == EXIT_OK && kv_keyspace_may_adapt(present) && source->layout != KV_LAYOUT_UNSET &&
         source->layout != present->layout)
         code = layout_alter(k, present, (enum kv_layout)source->layout, false);
@@ -250,87 +228,6 @@ int standby_require_nodes(struct standby_job *j)
     return code == EXIT_OK && sources.count > 0 ? ap_require_nodes(j->session->k) : code;
 }
 
-/* One AP backup on its way into the standby. It is a restore (docs/design/recovery.md), so the present keys serve until
- * all of the backup is loaded. */
-struct ap_loading {
-    struct standby_job *job;
-    struct restore restore;
-    struct staging staging;
-};
-
-static int staging_code(struct ap_loading *l, enum kv_err err)
-{
-    return err == KV_OK ? EXIT_OK : session_fail(l->job->session, err);
-}
-
-static int ap_staging_begin(struct ap_loading *l, struct sources *sources)
-{
-    struct restore_part *names = kv_arena_alloc(&sources->arena, sources->count * sizeof *names);
-    if (names == nullptr) return EXIT_INTERNAL;
-    for (uint32_t i = 0; i < sources->count; i++) names[i] = (struct restore_part){.name = sources->at[i].name};
-    int code = staging_code(l, staging_begin(&l->staging, names, sources->count, 0));
-    if (code != EXIT_OK) return code;
-    l->restore.watch = restore_watch_start(l->restore.k, l->staging.record.id, false);
-    return l->restore.watch != nullptr ? EXIT_OK : EXIT_INTERNAL;
-}
-
-/* Creates the keyspace that takes the saved keys of `name`, and opens kvctl's connection for it. */
-static int ap_source_create(struct ap_loading *l, struct kv_slice name)
-{
-    struct kvctl *k = l->restore.k;
-    struct kv_keyspace *list = nullptr, source = {};
-    uint32_t count = 0, nodes = 0;
-    int64_t keys;
-    int code = session_connect(l->job->session);
-    if (code == EXIT_OK) code = keyspaces_read(k, &l->restore.arena, &list, &count);
-    const struct kv_keyspace *present = archive_keyspace_named(list, count, name);
-    if (code == EXIT_OK && present == nullptr) return keyspace_missing(k, "of the source");
-    if (code == EXIT_OK) code = nodes_count(k, present, &nodes);
-    if (code != EXIT_OK) return code;
-    struct kv_keyspace wanted = restore_definition(present, nodes);
-    wanted.database = kv_database_of(present, list, count);
-    enum kv_err err = staging_create(&l->staging, &wanted, &source);
-    const struct staging_order order = {.target = present, .source = source.id, .keeping = RESTORE_DISCARDS};
-    code = staging_code(l, err == KV_OK ? staging_add(&l->staging, &order) : err);
-    if (code == EXIT_OK) code = restore_await_nodes(k);
-    return code == EXIT_OK ? keys_count(k, source.name, &keys) : code; /* It returns once all partitions answer. */
-}
-
-static int ap_swap(struct ap_loading *l)
-{
-    struct staging *s = &l->staging;
-    struct restore_record forgotten;
-    int code = session_connect(l->job->session);
-    if (code == EXIT_OK) code = staging_code(l, staging_commit(s));
-    if (code == EXIT_OK) code = staging_code(l, staging_await(s));
-    if (code != EXIT_OK) return code;
-    (void)restore_call(s->link, "FORGET", &(struct restore_record){.id = s->record.id}, &l->restore.arena, &forgotten);
-    return restore_await_nodes(l->restore.k);
-}
-
-static int ap_keyspaces_load(struct ap_loading *l, struct sources *sources)
-{
-    struct restore *r = &l->restore;
-    struct backup_totals sent = {};
-    struct progress bar;
-    int code = EXIT_OK;
-    progress_start(&bar, false, "restore", 0);
-    for (size_t i = 0; code == EXIT_OK && i < backup_dir_count(&r->dir, "keyspaces"); i++) {
-        struct kv_keyspace saved;
-        if (!backup_dir_keyspace(&r->dir, i, &r->arena, &saved)) return backup_fail(r->k, &r->dir);
-        const struct kv_keyspace *source = archive_keyspace_named(sources->at, sources->count, saved.name);
-        if (source == nullptr || source->conflict != saved.conflict ||
-            !replay_continues(&l->job->standby.replay, saved.id, source))
-            continue;
-        code = ap_source_create(l, saved.name);
-        if (code == EXIT_OK) code = restore_load(r, &saved, &bar, &sent);
-    }
-    if (code == EXIT_OK && r->refusals > 0) code = EXIT_CONDITION;
-    for (size_t i = 0; code == EXIT_OK && i < backup_dir_count(&r->dir, "warnings"); i++)
-        kvctl_say(r->k, "%s", json_string_value(backup_dir_item(&r->dir, "warnings", i)));
-    return code == EXIT_OK ? ap_swap(l) : code;
-}
-
 static int ap_missing_create(struct standby_job *j, struct sources *sources)
 {
     struct kv_keyspace *list = nullptr;
@@ -361,31 +258,74 @@ static int ap_backup_find(struct standby_job *j, struct ap_backup *out)
     return err == KV_OK ? EXIT_OK : session_fail(j->session, err);
 }
 
-static enum kv_err ap_time_write(struct standby_job *j, uint64_t time_ms)
-{
-    j->standby.row.role.ap_ms = time_ms;
-    return role_write(&j->session->link, &j->standby.row, kv_str(""));
-}
+/* One AP backup on its way into the standby. It is a restore (docs/design/recovery.md), so the present keys serve until
+ * all of the backup is loaded. */
+struct ap_loading {
+    struct restore restore;
+    struct standby_job *job;
+    enum kv_err err; /* of the role */
+};
 
 /* The role is written after the restore has begun. So a promotion either stops this process, or finds its restore. */
+static int role_confirm(struct restore *r)
+{
+    struct ap_loading *l = container_of(r, struct ap_loading, restore);
+    struct archive_link *link = &l->job->session->link;
+    link->client = kv_client_of(r->k->kv); /* The restore has connected anew. */
+    l->err = role_write(link, &l->job->standby.row, kv_str(""));
+    return l->err == KV_OK ? EXIT_OK : EXIT_CONDITION;
+}
+
+/* Chooses the saved keyspaces that the source still has. Their new storage is placed like the present one. */
+static int ap_items_choose(struct ap_loading *l, struct sources *sources)
+{
+    struct restore *r = &l->restore;
+    struct kv_keyspace *list = nullptr;
+    uint32_t count = 0, nodes = 0;
+    size_t saved_count = backup_dir_count(&r->dir, "keyspaces");
+    r->items = kv_arena_alloc(&r->arena, (saved_count + 1) * sizeof *r->items);
+    int code = r->items != nullptr ? keyspaces_read(r->k, &r->arena, &list, &count) : EXIT_INTERNAL;
+    for (size_t i = 0; code == EXIT_OK && i < saved_count; i++) {
+        struct restore_item item = {.discards = true};
+        if (!backup_dir_keyspace(&r->dir, i, &r->arena, &item.saved)) return backup_fail(r->k, &r->dir);
+        const struct kv_keyspace *source = archive_keyspace_named(sources->at, sources->count, item.saved.name);
+        if (source == nullptr || source->conflict != item.saved.conflict ||
+            !replay_continues(&l->job->standby.replay, item.saved.id, source))
+            continue;
+        item.present = archive_keyspace_named(list, count, source->name);
+        if (item.present == nullptr) return keyspace_missing(r->k, "of the source");
+        if ((code = nodes_count(r->k, item.present, &nodes)) == EXIT_OK)
+            item.wanted = restore_definition(item.present, nodes);
+        r->items[r->item_count++] = item;
+    }
+    return code;
+}
+
 static enum kv_err ap_backup_load(struct standby_job *j, const struct ap_backup *backup, struct sources *sources,
                                   int *code)
 {
     struct session *s = j->session;
-    struct ap_loading l = {.job = j, .restore.k = s->k, .staging = {.link = &s->link, .is_of_standby = true}};
-    struct backup_dir *dir = &l.restore.dir;
-    enum kv_err err = KV_OK;
-    *code = backup_dir_open(dir, s->dest, backup->prefix) ? ap_require_nodes(s->k) : backup_fail(s->k, dir);
-    if (*code == EXIT_OK) *code = ap_staging_begin(&l, sources);
-    if (*code == EXIT_OK) err = ap_time_write(j, j->standby.row.role.ap_ms);
-    if (*code == EXIT_OK && err == KV_OK) *code = backup_check(s->k, dir, nullptr);
-    if (*code == EXIT_OK && err == KV_OK) *code = ap_keyspaces_load(&l, sources);
-    restore_watch_end(l.restore.watch);
-    if (err == KV_OK) err = standby_job_result(j, EXIT_OK);
-    staging_close(&l.staging);
-    if (*code == EXIT_OK && err == KV_OK) err = ap_time_write(j, backup->time_ms);
-    backup_dir_close(dir);
-    kv_arena_free(&l.restore.arena);
+    struct ap_loading l = {.restore = {.k = s->k, .confirm = role_confirm}, .job = j};
+    struct restore *r = &l.restore;
+    struct progress bar;
+    progress_start(&bar, false, "restore", 0);
+    *code = backup_dir_open(&r->dir, s->dest, backup->prefix) ? ap_require_nodes(s->k) : backup_fail(s->k, &r->dir);
+    if (*code == EXIT_OK) *code = ap_items_choose(&l, sources);
+    if (*code == EXIT_OK) *code = restore_keys(r, &bar, &(struct backup_totals){});
+    restore_watch_end(r->watch);
+    if (*code == EXIT_OK) *code = restore_await_nodes(s->k);
+    enum kv_err err = standby_job_result(j, EXIT_OK);
+    if (l.err != KV_OK) err = l.err;
+    if (*code == EXIT_OK && err == KV_OK) {
+        for (size_t i = 0; i < backup_dir_count(&r->dir, "warnings"); i++)
+            kvctl_say(s->k, "%s", json_string_value(backup_dir_item(&r->dir, "warnings", i)));
+        (void)restore_call(&s->link, "FORGET", &(struct restore_record){.id = r->id}, &r->arena,
+                           &(struct restore_record){});
+        j->standby.row.role.ap_ms = backup->time_ms;
+        err = role_write(&s->link, &j->standby.row, kv_str(""));
+    }
+    backup_dir_close(&r->dir);
+    kv_arena_free(&r->arena);
     return err;
 }
 

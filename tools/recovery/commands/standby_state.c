@@ -1,39 +1,12 @@
-#include <inttypes.h>
-
 #include "client/base/endian.h"
-#include "client/base/text.h"
-#include "client/wire/resp.h"
-#include "client/wire/saga.h"
 #include "server/backup/state_classes.h"
 #include "server/commands/catalog/exec_access.h"
 #include "server/commands/catalog/exec_scripts.h"
 #include "tools/kvctl/access/access.h"
-#include "tools/kvctl/cluster/jobs.h"
-#include "tools/kvctl/keyspace/zones.h"
-#include "tools/recovery/backup/backup_catalog.h"
 #include "tools/recovery/commands/standby_job.h"
 
 /* What a standby takes from its source's catalog through commands: scripts all along, and sagas at the promotion. */
 #define NAME(k) (int)(k)->name.size, (const char *)(k)->name.data
-
-struct catalog_walk {
-    const struct archive_row *row;
-    uint32_t cursor;
-    struct kv_slice name, payload;
-};
-
-/* Goes to the next row of that class. False: there is no more. */
-static bool catalog_next(const struct replay *r, enum state_saving saving, struct catalog_walk *w)
-{
-    while ((w->row = archive_rows_next(&r->catalog, &w->cursor, w->row)) != nullptr) {
-        struct value v;
-        w->name = kv_key_user(KV_KEY_RANGE, w->row->key);
-        if (state_of_catalog_row(w->name) != saving || value_read(w->row->key, w->row->value, &v) != KV_OK) continue;
-        w->payload = v.payload;
-        return true;
-    }
-    return false;
-}
 
 /* ---- scripts ---- */
 
@@ -46,25 +19,27 @@ enum kv_err standby_scripts_load(struct standby *s)
     if (!replay_catalog_get(&s->replay, kv_str(EXEC_ROW_SCRIPTS), &head) || head.size < sizeof(uint64_t)) return KV_OK;
     uint64_t generation = le64_get(head.data);
     uint64_t first = generation == j->script_generation && !s->has_reloaded ? j->script_tickets : 0, end = first;
-    for (struct catalog_walk w = {}; catalog_next(&s->replay, STATE_SCRIPT_TICKET, &w);) {
+    const struct archive_row *row = nullptr;
+    for (uint32_t cursor = 0; (row = archive_rows_next(&s->replay.catalog, &cursor, row)) != nullptr;) {
+        struct kv_slice key = kv_key_user(KV_KEY_RANGE, row->key), ticket;
         char name[sizeof EXEC_ROW_SCRIPTS "/s/" + EXEC_SCRIPTS_SHA_BYTES];
         struct kv_result result;
-        if (!exec_scripts_is_loaded(w.payload) || le64_get(w.payload.data) < first || w.name.size != sizeof name - 1)
-            continue;
+        if (state_of_catalog_row(key) != STATE_SCRIPT_TICKET || !replay_catalog_get(&s->replay, key, &ticket)) continue;
+        if (!exec_scripts_is_loaded(ticket) || le64_get(ticket.data) < first || key.size != sizeof name - 1) continue;
         (void)snprintf(name, sizeof name, EXEC_ROW_SCRIPTS "/s/%.*s", EXEC_SCRIPTS_SHA_BYTES,
-                       (const char *)w.name.data + w.name.size - EXEC_SCRIPTS_SHA_BYTES);
+                       (const char *)key.data + key.size - EXEC_SCRIPTS_SHA_BYTES);
         if (replay_catalog_get(&s->replay, kv_str(name), &source) &&
             archive_is_transient(
                 kv_command(k->kv, KV_OP_SCRIPT, (struct kv_slice[]){kv_str("LOAD"), source}, 2, &result)))
             return archive_fail(s->replay.link, result.err, "a script: %s", result.text);
-        archive_clock_raise(&end, le64_get(w.payload.data) + 1);
+        archive_clock_raise(&end, le64_get(ticket.data) + 1);
     }
     j->script_generation = generation;
     j->script_tickets = end;
     return KV_OK;
 }
 
-/* ---- sagas ---- */
+/* ---- sagas and users ---- */
 
 struct lists {
     struct kv_arena arena;
@@ -72,98 +47,23 @@ struct lists {
     uint32_t source_count, present_count;
 };
 
-/* The sagas of a former primary have gone on at the other site, so they must not go on here too. */
-static int own_sagas_drop(struct kvctl *k, struct kv_arena *arena)
+/* Restores the source's sagas as from a backup. Those of a former primary have gone on at the other site, so they must
+ * not go on here too. A promotion that was decided below feature level 6 has mirrored neither users nor functions, so it
+ * restores those as well. */
+static int catalog_restore(struct standby_job *j, struct lists *l)
 {
-    struct kv_result result;
-    struct resp_value v;
-    struct kv_job job;
-    if (kv_command(k->kv, KV_OP_JOBLIST, (struct kv_slice[]){kv_str("saga")}, 1, &result) != KV_OK)
-        return kvctl_fail(k, &result);
-    struct kv_slice list = kv_arena_copy(arena, result.value);
-    if (list.data == nullptr || resp_next(&list, SIZE_MAX, &v) != KV_OK) return EXIT_INTERNAL;
-    while (resp_next(&list, SIZE_MAX, &v) == KV_OK) {
-        char digits[21];
-        if (kv_job_decode(v.text, arena, &job) != KV_OK) return EXIT_INTERNAL;
-        struct kv_slice args[] = {kv_str("drop"), kv_slice(digits, kv_format_i64((int64_t)job.id, digits))};
-        enum kv_err err = kv_command(k->kv, KV_OP_SAGARESTORE, args, 2, &result);
-        if (err != KV_OK && err != KV_NOT_FOUND) return kvctl_fail(k, &result);
-    }
-    return EXIT_OK;
-}
-
-/* Gives the steps the ids that their keyspaces have here. False: one of them has been dropped. */
-static bool steps_translate(struct lists *l, struct kv_saga *saga)
-{
-    for (struct kv_saga_step *step = saga->steps; step < saga->steps + saga->step_count; step++) {
-        const struct kv_keyspace *source = l->sources;
-        while (source < l->sources + l->source_count && source->id != step->keyspace) source++;
-        if (source == l->sources + l->source_count) return false;
-        const struct kv_keyspace *present = archive_keyspace_named(l->present, l->present_count, source->name);
-        if (present == nullptr) return false;
-        step->keyspace = present->id;
-    }
-    return true;
-}
-
-/* A saga that has ended matters only for its idempotency key. */
-static int saga_add(struct kvctl *k, struct lists *l, struct kv_slice row)
-{
-    struct kv_job job, added;
-    struct kv_saga saga;
-    if (kv_job_decode(row, &l->arena, &job) != KV_OK || job.kind != KV_JOB_SAGA ||
-        (kv_job_has_ended(&job) && job.key.size == 0))
-        return EXIT_OK;
-    if (kv_saga_decode(job.saga, &l->arena, &saga) != KV_OK || !steps_translate(l, &saga)) {
-        if (!kv_job_has_ended(&job))
-            kvctl_say(k, "saga %" PRIu64 " of the source stays half done: one of its keyspaces is gone", job.id);
-        return EXIT_OK;
-    }
-    struct kv_buf steps = {}, bytes = {};
-    kv_saga_encode(&saga, &steps);
-    job.saga = kv_buf_slice(&steps);
-    kv_job_encode(&job, &bytes);
-    const struct kv_slice args[] = {kv_str("add"), kv_buf_slice(&bytes)};
-    int code =
-        steps.failed || bytes.failed ? EXIT_INTERNAL : jobs_call(k, KV_OP_SAGARESTORE, args, 2, &l->arena, &added);
-    if (code == EXIT_OK && !kv_job_has_ended(&job) && !k->quiet)
-        kvctl_say(k, "saga %" PRIu64 " of the source goes on as saga %" PRIu64, job.id, added.id);
-    kv_buf_free(&steps);
-    kv_buf_free(&bytes);
-    return code;
-}
-
-static int sagas_replace(struct standby_job *j, struct lists *l)
-{
-    struct kvctl *k = j->session->k;
-    int code = j->standby.row.role.is_whole ? own_sagas_drop(k, &l->arena) : EXIT_OK;
-    for (struct catalog_walk w = {}; code == EXIT_OK && catalog_next(&j->standby.replay, STATE_JOB, &w);)
-        code = saga_add(k, l, w.payload);
-    return code;
-}
-
-/* ---- users ---- */
-
-/* Finishes a promotion that was decided below feature level 6. Such a standby has mirrored neither users nor functions,
- * so they are restored as from a backup. */
-static int unmirrored_restore(struct standby_job *j)
-{
-    const struct replay *replay = &j->standby.replay;
-    struct restore r = {.k = j->session->k, .replaces = true, .has_users = true, .adds_users = true};
-    struct access_table table = {};
-    struct kv_slice users = {}, functions;
+    const struct role *role = &j->standby.row.role;
+    struct restore r = {
+        .k = j->session->k, .replaces = true, .has_users = true, .adds_users = true, .is_promotion = true};
     r.dir = (struct backup_dir){.dest = j->session->dest, .prefix = ""};
-    r.dir.manifest = json_pack("{s:[],s:[],s:[],s:{}}", "keyspaces", "files", "warnings", "catalog");
-    bool is_read = r.dir.manifest != nullptr;
-    if (is_read && replay_catalog_get(replay, kv_str(EXEC_ROW_FUNCTIONS), &functions))
-        is_read = backup_catalog_add(&r.dir, 0, kv_str(EXEC_ROW_FUNCTIONS), functions);
-    if (is_read && replay_catalog_get(replay, kv_str(EXEC_ROW_ACCESS), &users))
-        is_read =
-            backup_catalog_add(&r.dir, 0, kv_str(EXEC_ROW_ACCESS), users) && access_table_parse(users, &table) == KV_OK;
-    if (is_read) backup_dir_set_access(&r.dir, &table);
-    int code = is_read ? restore_state(&r, RESTORE_SCRIPTS_AND_SETTINGS) : backup_fail(r.k, &r.dir);
-    if (code == EXIT_OK && !j->standby.row.role.omits_users) code = restore_users(&r);
-    access_table_free(&table);
+    r.items = kv_arena_alloc(&r.arena, l->source_count * sizeof *r.items);
+    int code = r.items != nullptr ? archive_catalog_describe(&j->standby.replay, &r) : EXIT_INTERNAL;
+    for (const struct kv_keyspace *k = l->sources; code == EXIT_OK && k < l->sources + l->source_count; k++)
+        r.items[r.item_count++] = (struct restore_item){.saved = *k, .wanted.name = k->name};
+    if (code == EXIT_OK)
+        code = role->is_whole ? restore_sagas_drop(&r) : restore_state(&r, RESTORE_SCRIPTS_AND_SETTINGS);
+    if (code == EXIT_OK && !role->is_whole && !role->omits_users) code = restore_users(&r);
+    if (code == EXIT_OK) code = restore_state(&r, RESTORE_SAGAS);
     backup_dir_close(&r.dir);
     kv_arena_free(&r.arena);
     return code;
@@ -230,11 +130,10 @@ enum kv_err standby_complete(struct standby *s)
     if (err == KV_OK) err = standby_ap_load(j, &code);
     if (err != KV_OK) return err;
     if (!j->needs_ap) code = EXIT_OK;
-    if (code == EXIT_OK && !s->row.role.is_whole) code = unmirrored_restore(j);
     err = standby_job_result(j, code);
     if (err == KV_OK) err = replay_keyspaces(&s->replay, &l.arena, &l.sources, &l.source_count);
     if (err == KV_OK) err = archive_keyspaces_read(s->replay.link, &l.arena, &l.present, &l.present_count);
-    if (err == KV_OK) err = standby_job_result(j, sagas_replace(j, &l));
+    if (err == KV_OK) err = standby_job_result(j, catalog_restore(j, &l));
     if (err == KV_OK) keyspaces_tell(j, &l);
     if (err == KV_OK) logins_tell(j);
     kv_arena_free(&l.arena);

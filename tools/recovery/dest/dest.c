@@ -254,3 +254,15 @@ enum kv_err dest_list(struct dest *d, const struct dest_listing *l)
     kv_buf_free(&result);
     return err == KV_NOT_FOUND ? d->backend->list(d, &whole) : err;
 }
+
+static bool object_found(void *has_objects, const struct dest_object *)
+{
+    *(bool *)has_objects = true;
+    return false;
+}
+
+enum kv_err dest_has_objects(struct dest *d, const char *prefix, bool *has_objects)
+{
+    *has_objects = false;
+    return dest_list(d, &(struct dest_listing){prefix, .each = object_found, .context = has_objects});
+}

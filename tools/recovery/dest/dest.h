@@ -97,6 +97,7 @@ struct dest_listing {
 /* Lists objects in strcmp() order, page by page. Objects that are written meanwhile may be left out. Some stores sort
  * folder by folder, so the order of `a/x` and `a.x` or `a-x` is not defined. */
 enum kv_err dest_list(struct dest *d, const struct dest_listing *l);
+enum kv_err dest_has_objects(struct dest *d, const char *prefix, bool *has_objects);
 
 /* Begins a call in the background, if the store is remote. The next dest_get() or dest_delete() of that name, or
  * dest_list() of that prefix from its start, takes the result instead of waiting for the store. It repeats a call that

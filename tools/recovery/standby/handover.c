@@ -1,7 +1,6 @@
 #include "tools/recovery/standby/handover.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "client/base/mutant.h"
 #include "tools/recovery/archive/archiver.h"
@@ -44,12 +43,10 @@ enum kv_err timeline_find_end(struct archive_link *l, uint32_t timeline, bool *h
     *has_ended = false;
     enum kv_err err = numbers_read(l, name_of("timelines", timeline + 1, ""), &cause, 1);
     if (err != KV_OK || cause == 0) return err;
-    struct archive_chunk *head = calloc(1, sizeof *head);
-    if (head == nullptr) return archive_no_memory(l);
-    err = archive_chunk_read_newest(l, head);
-    *has_ended = err == KV_OK && head->state.timeline > timeline;
-    archive_chunk_forget(head);
-    free(head);
+    struct archive_chunk head = {};
+    err = archive_chunk_read_newest(l, &head);
+    *has_ended = err == KV_OK && head.state.timeline > timeline;
+    archive_chunk_forget(&head);
     return err;
 }
 

@@ -48,9 +48,7 @@ static const struct kv_keyspace *by_id(struct list list, uint32_t id)
 
 static const struct kv_keyspace *by_name(struct list list, struct kv_slice name)
 {
-    for (uint32_t i = 0; i < list.count; i++)
-        if (kv_slice_eq(list.at[i].name, name)) return &list.at[i];
-    return nullptr;
+    return archive_keyspace_named(list.at, list.count, name);
 }
 
 static bool has_pair(const struct role *role, uint32_t source)

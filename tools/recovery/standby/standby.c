@@ -1,7 +1,5 @@
 #include "tools/recovery/standby/standby.h"
 
-#include <stdlib.h>
-
 #include "client/base/endian.h"
 #include "client/base/mutant.h"
 #include "tools/recovery/archive/archiver.h"
@@ -527,18 +525,17 @@ static enum kv_err demotion_admit(struct archive_link *l, const struct role *rol
 
 enum kv_err standby_demote(struct archive_link *l)
 {
-    struct archive_chunk *head = calloc(1, sizeof *head);
-    if (head == NULL) return archive_no_memory(l);
+    struct archive_chunk head = {};
     struct role_row row = {};
     struct role *role = &row.role;
     bool was_set_back = false;
     enum kv_err err = archive_map_refresh(l);
     if (err == KV_OK) err = role_read(l, &row);
-    if (err == KV_OK) err = head_read(l, role->anchor, head, &was_set_back);
-    if (err == KV_OK) err = demotion_admit(l, role, &head->state);
-    bool is_same = memcmp(role->id, head->state.id, sizeof role->id) == 0;
+    if (err == KV_OK) err = head_read(l, role->anchor, &head, &was_set_back);
+    if (err == KV_OK) err = demotion_admit(l, role, &head.state);
+    bool is_same = memcmp(role->id, head.state.id, sizeof role->id) == 0;
     if (err == KV_OK && (role->state != ROLE_FOLLOWING || !is_same || was_set_back)) {
-        memcpy(role->id, head->state.id, sizeof role->id);
+        memcpy(role->id, head.state.id, sizeof role->id);
         role->is_paired &= is_same;
         role->is_drill = false;
         role->moment_ms = 0;
@@ -549,7 +546,6 @@ enum kv_err standby_demote(struct archive_link *l)
         err = role_write(l, &row, kv_str(""));
     }
     role_close(&row);
-    archive_chunk_forget(head);
-    free(head);
+    archive_chunk_forget(&head);
     return err;
 }
