@@ -75,21 +75,47 @@ enum kv_err handover_read_answer(struct archive_link *l, uint32_t timeline, uint
 
 /* ---- closing the cluster ---- */
 
-/* The nodes close their partitions by the role too, but only an answer proves that a partition is closed. */
-static enum kv_err partitions_close(struct archive_link *l, bool skips_absent)
+/* Opens the loader, with all CP keyspaces as its targets. */
+static enum kv_err targets_add(struct loader *closer)
 {
-    struct loader closer = {.link = l, .patience_ms = HANDOVER_CLOSE_MS};
+    struct archive_link *l = closer->link;
     struct kv_arena arena = {};
     struct kv_keyspace *list = nullptr;
     uint32_t count = 0;
     enum kv_err err = archive_keyspaces_read(l, &arena, &list, &count);
-    if (err == KV_OK) err = loader_open(&closer);
+    if (err == KV_OK) err = loader_open(closer);
     for (uint32_t i = 0; err == KV_OK && i < count; i++)
-        if (list[i].mode == KV_MODE_CP) err = loader_add_target(&closer, &list[i], &list[i]);
-    closer.absence_ms = skips_absent ? HANDOVER_CLOSE_MS : 0;
+        if (list[i].mode == KV_MODE_CP) err = loader_add_target(closer, &list[i], &list[i]);
+    kv_arena_free(&arena);
+    return err;
+}
+
+/* The nodes close their partitions by the role too, but only an answer proves that a partition is closed. */
+static enum kv_err partitions_close(struct archive_link *l, bool skips_absent)
+{
+    struct loader closer = {
+        .link = l, .patience_ms = HANDOVER_CLOSE_MS, .absence_ms = skips_absent ? HANDOVER_CLOSE_MS : 0};
+    enum kv_err err = targets_add(&closer);
     if (err == KV_OK) err = loader_close_targets(&closer);
     loader_close(&closer);
-    kv_arena_free(&arena);
+    return err;
+}
+
+/* The other site's epochs began just above this one's, or at the clock, to which the partitions rise by themselves. The
+ * hold has lapsed already, so a partition is closed only for as long as the role is read-only. */
+enum kv_err handover_raise_versions(struct archive_link *l)
+{
+    struct loader raiser = {.link = l, .absence_ms = HANDOVER_CLOSE_MS, .version_epoch = HOLD_EPOCHS_AHEAD};
+    if (!archive_swaps_names(l)) return KV_OK;
+    enum kv_err err = targets_add(&raiser);
+    for (uint32_t i = 0; err == KV_OK && i < raiser.target_count; i++) {
+        struct fetched_partition first;
+        struct kv_key key = raiser.targets[i].from;
+        if (fetch_partition(l, &key, &first) == KV_OK && raiser.version_epoch < first.version_epoch + HOLD_EPOCHS_AHEAD)
+            raiser.version_epoch = first.version_epoch + HOLD_EPOCHS_AHEAD;
+    }
+    if (err == KV_OK) err = loader_announce(&raiser, HOLD_CLOSED);
+    loader_close(&raiser);
     return err;
 }
 

@@ -43,6 +43,8 @@ enum kv_err handover_offer(struct archiver *a, const struct handover_ops *ops);
 enum kv_err handover_check_role(struct archiver *a, bool has_archive);
 enum kv_err handover_withdraw(struct archiver *a);
 
+/* Puts the later versions of a former primary above those that its successor may have given. */
+enum kv_err handover_raise_versions(struct archive_link *l);
 /* Waits a few seconds for the nodes to open or close their partitions, after a change of the cluster's role. */
 enum kv_err handover_await_partitions(struct archive_link *l, bool are_open);
 #endif

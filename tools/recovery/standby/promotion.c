@@ -313,7 +313,7 @@ static enum kv_err finish(struct standby *s, struct promotion *p)
 
 /* ---- by the cluster's role ---- */
 
-/* The keys are the cluster's own, so only the role changes. The nodes then reopen their partitions. */
+/* The keys are the cluster's own, so none is replayed. The nodes reopen their partitions once the role has changed. */
 static enum kv_err primary_resume(struct standby *s, struct promotion *p)
 {
     struct archive_link *l = s->replay.link;
@@ -337,6 +337,7 @@ static enum kv_err primary_resume(struct standby *s, struct promotion *p)
     enum kv_err err = primary_check(s, p);
     if (err == KV_OK) err = mark(s, p);
     if (err == KV_OK) err = mirror_drop_hidden(s);
+    if (err == KV_OK) err = handover_raise_versions(l);
     role->is_drill = false;
     role->was_promoted = role->wants_archiver = true;
     role_leave_replay(role, ROLE_PRIMARY);

@@ -1018,6 +1018,14 @@ static uint32_t keyspace_count(const struct site *s)
     return count;
 }
 
+static uint32_t version_epoch_of(const struct site *s)
+{
+    const struct worker *w = cluster_worker(s->cluster, 1);
+    struct kv_key key;
+    kv_key_start(KV_KEY_HASH, keyspaces_default(w)->id, &key);
+    return descriptor_version_epoch(&worker_group(w, map_find(w, kv_key_slice(&key))->id)->descriptor);
+}
+
 /* (8). The new primary is lost while the old one loads its base, and mostly the archive is lost with it. */
 START_TEST(a_standby_that_reloads_can_be_promoted)
 {
@@ -1041,6 +1049,7 @@ START_TEST(a_standby_that_reloads_can_be_promoted)
     world.is_quiet = false;
     WORLD_UNTIL(old->written_ns > since_ns)
     ck_assert_uint_eq(keyspace_count(old), 1);
+    ck_assert_uint_gt(version_epoch_of(old), version_epoch_of(next));
     world_end();
 }
 END_TEST
