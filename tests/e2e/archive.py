@@ -407,6 +407,7 @@ def old_bases_go():
     key.write_text("5a" * 32)
     where = "s3://bucket/site", "--key-file", key
     follow = "backup", "follow", *where, "--keep", "2s"
+    kvctl("backup", "unfollow", site="far")  # The cluster was promoted, and gives that archive up.
     stalled = start(*follow, site="far")
     archived(*where)
     is_stalled, goes_on = threading.Event(), threading.Event()
