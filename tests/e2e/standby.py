@@ -599,12 +599,14 @@ def a_drill_keeps_no_limit_and_a_follower_keeps_its_zones():
     stop("far")
     kvctl("far", "backup", "promote", DEST, "--drill")
     kvctl("far", "keyspace", "alter", "bank", "--max-value", "8MiB")
+    kvctl("far", "keyspace", "alter", "default", "--idempotency-retention", "5s")
     assert connect("far", "bank").set("large", bytes(2 << 20))
     kvctl("far", "backup", "demote", DEST, "--force")
     kvctl("c", "keyspace", "create", "second", "--partition", "hash:1")
     serve("far", "backup", "restore", DEST, "--follow")
     follows("far", "c")
     assert show("far", "bank")["max_value_bytes"] == 1 << 20 and connect("far", "bank").dbsize() == 0
+    until("the retention", lambda: len({show(site, "default")["idempotency_retention_ms"] for site in ("c", "far")}) == 1)
     assert show("far", "first")["zones"] == show("far", "second")["zones"] == ["us"]
 
 

@@ -1,3 +1,4 @@
+#include "client/wire/txn.h"
 #include "client/wire/zone.h"
 #include "server/backup/restore_plan.h"
 #include "tools/kvctl/data/feed.h"
@@ -143,11 +144,11 @@ static int definition_alter(struct standby_job *j, const struct kv_keyspace *sou
 {
     struct kvctl *k = j->session->k;
     struct kv_keyspace wanted = *present, asked = *source;
-    uint64_t retention_ms = source->idempotency_retention_ms;
+    uint64_t retention_ms = kv_txn_retention_ms(source);
     if (!zones_parse(k, j->zones, &asked)) return EXIT_USAGE;
     if (kv_keyspace_is_default(present) && present->replicas == 0 && asked.zone_count > 0)
         return default_place(j, source, present);
-    if (retention_ms == 0 || retention_ms == present->idempotency_retention_ms) return EXIT_OK;
+    if (retention_ms == kv_txn_retention_ms(present)) return EXIT_OK;
     wanted.based_on = kv_keyspace_digest(present);
     wanted.idempotency_retention_ms = retention_ms;
     return backup_define(k, KV_OP_KSALTER, &wanted);
