@@ -476,6 +476,7 @@ static enum kv_err scan_page(struct kv_scan *s, struct kv_result *out)
 {
     struct kv *kv = s->kv;
     struct kv_slice cursor;
+    bool is_new = !s->bounded && s->next.size == 0;
     if (!s->bounded) {
         enum kv_err err = scan_begin(s, out);
         if (err != KV_OK) return err;
@@ -489,6 +490,11 @@ static enum kv_err scan_page(struct kv_scan *s, struct kv_result *out)
     sync_prepare(kv);
     kv_client_scan(kv->client, &kv->call, kv_key_slice(&s->next), kv_key_slice(&s->end), s->page_rows, SCAN_PAGE_BYTES);
     enum kv_err err = sync_wait(kv, out);
+    if (err == KV_NO_KEYSPACE && is_new && s->bounded) { /* A restore may have given the handle's keyspace a new id. */
+        s->next.size = 0;
+        if ((err = sync_call(kv, KV_OP_KVMAP, NULL, 0, out)) == KV_OK) err = scan_begin(s, out);
+        return err == KV_OK ? scan_page(s, out) : err;
+    }
     if (err != KV_OK) return err;
     struct kv_buf swap = s->page; /* the handle's bytes change with its next call, ours must not */
     s->page = kv->value;

@@ -221,7 +221,17 @@ def clients_follow_the_name():
     kvctl("ready")
 
 
+def an_idle_handle_scans_the_restored_keys():
+    shell = subprocess.Popen([*KVCTL, "--keyspace", "ranged"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    print("scan\nput k connected", file=shell.stdin, flush=True)
+    until("the handle is open", lambda: Connection("ranged")("GET k") == "connected")
+    kvctl("backup", "restore", ROOT / "ranged", "--force")
+    assert Connection("ranged")("SET after 1") == "+OK"
+    assert "after" in shell.communicate("scan\n", timeout=60)[0] and shell.returncode == 0
+
+
 for check in (a_restore_is_undone_and_redone, an_unfinished_restore_changes_nothing, clients_follow_the_name,
+              an_idle_handle_scans_the_restored_keys,
               users_come_back_by_the_advised_command, an_undo_takes_back_only_what_the_restore_changed):
     check()
     print("ok:", check.__name__.replace("_", " "))
