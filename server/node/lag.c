@@ -2,6 +2,7 @@
 #include "server/cluster/net/peer.h"
 #include "server/node/loop.h"
 #include "server/replica/group/rest.h"
+#include "server/request/patience.h"
 #include "server/txn/txn.h"
 
 /* Event-loop lag. Silence is a sign of failure only for the time in which the other node could speak and this one could
@@ -14,6 +15,7 @@ void lag_excuse(struct worker *w, uint32_t node, uint64_t lag_ns)
     peers_excuse(w->peers, node, lag_ns, now_ns);
     rest_excuse(w, node, lag_ns, now_ns);
     txn_excuse(w, node, lag_ns, now_ns);
+    if (node != 0) patience_note_lag(w, lag_ns, now_ns);
 }
 
 void lag_tick(struct worker *w, uint64_t now_ns)

@@ -28,6 +28,15 @@ void patience_tick(struct worker *w, uint64_t now_ns)
     s->link_count = link_count;
 }
 
+/* Lag counts once it has lasted long enough for an election. */
+void patience_note_lag(struct worker *w, uint64_t lag_ns, uint64_t now_ns)
+{
+    struct node_patience *s = &w->routing->patience;
+    s->lag_ns = lag_ns + (now_ns <= s->lag_noted_ns + w->config->raft_election ? s->lag_ns : 0);
+    s->lag_noted_ns = now_ns;
+    if (s->lag_ns >= w->config->raft_election) s->disturbed_ns = now_ns;
+}
+
 static bool is_remembered(const struct worker *w, uint64_t since_ns, uint64_t now_ns)
 {
     return since_ns != 0 && now_ns + w->config->resp_deadline < since_ns + KV_MS(KV_REPEAT_MS_MAX);

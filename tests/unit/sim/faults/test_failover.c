@@ -114,6 +114,20 @@ START_TEST(no_kind_of_command_fails_for_a_paused_leader)
 }
 END_TEST
 
+/* The leader's event loop stands still beyond resp.deadline, but within raft.busy_max, so no election follows. */
+START_TEST(no_kind_of_command_fails_for_a_busy_leader)
+{
+    begin(NULL);
+    uint32_t leader = leader_of("a");
+    struct client *c = connect_to(leader % 3 + 1);
+    sim_host_stall(cluster_host(cluster, leader), KV_SECONDS(4));
+    say(c, kinds[_i].commands);
+    expect(c, kinds[_i].replies);
+    ck_assert_uint_eq(leader_of("a"), leader);
+    end();
+}
+END_TEST
+
 static void pause_all(uint64_t duration_ns)
 {
     for (uint32_t node = 1; node <= 3; node++) sim_host_pause(cluster_host(cluster, node), duration_ns);
@@ -498,6 +512,7 @@ int main(void)
     tcase_add_test(t, a_write_does_not_outlast_both_its_deadline_and_its_client);
     tcase_add_loop_test(t, a_deposed_leader_routes_its_clients_writes_again, 0, 12);
     tcase_add_loop_test(t, no_kind_of_command_fails_for_a_paused_leader, 0, 2 * KINDS_OF_COMMANDS);
+    tcase_add_loop_test(t, no_kind_of_command_fails_for_a_busy_leader, 0, KINDS_OF_COMMANDS);
     tcase_add_loop_test(t, no_kind_of_command_fails_for_a_pause_of_all_nodes, 0, 2 * KINDS_OF_COMMANDS);
     tcase_add_loop_test(t, a_flush_behind_a_lock_outlasts_a_pause_of_all_nodes, 0, 3);
     tcase_add_test(t, a_node_that_is_cut_off_refuses_what_it_has_not_sent);
