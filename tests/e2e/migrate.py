@@ -378,12 +378,20 @@ def moves():
     ctl("verify", "--from", s.url, says="4 keys")
     ctl("finish", "--force")
 
-    m = Migrator(s.url, "--db", "0", "--force").has(s.call)
+    kvd("FLUSHDB")
+    m = Migrator(s.url, "--db", "0").has(s.call)
     s.run("MOVE n 3; COPY l c DB 3; SWAPDB 1 2")
     m.has(s.call)
     ctl("verify", "--from", s.url, "--db", "0", says="2 keys")
     s.run("MOVE n 0", db=3)
     m.ends(4, "MOVE n")
+
+
+def spares_keys(words, says):
+    """A supervisor restarts a migrator after its finish, so no option may let it replace keys that are not its own."""
+    ctl(*words, code=4, says=says)
+    ctl(*words, "--restart", code=4, says=says)
+    ctl(*words, "--force", code=2, says="--force")
 
 
 def refusals():
@@ -404,20 +412,21 @@ def refusals():
     ctl("--from", s.url.replace("//", "//:s3cr@"), code=5, says="password")
     ctl("finish", "--from", url, code=4, says="no migration")
     kvd("SET", "mine", 1)
-    ctl("--from", url, code=4, says="--force")
+    spares_keys(("--from", url), "has keys")
+    assert kvd("GETDEL", "mine") == b"1"
     s.call("SET", "large", b"x" * ((8 << 20) + 1))
-    ctl("--from", url, "--force", code=4, says="key large")
-    assert kvd("KEYS", "*") == [b"mine"]
+    ctl("--from", url, code=4, says="key large")
+    assert kvd("KEYS", "*") == []
     s.call("DEL", "large")
 
-    m = Migrator(url, "--force").has(s.call)
+    m = Migrator(url).has(s.call)
     with open(f"/proc/{m.process.pid}/cmdline") as arguments:
         assert "s3cr" not in arguments.read()
     m.stop()
     for words in ("SET before 1", "SWAPDB 1 2", "SET after 1"):
         s.call(*words.split())
     ctl("--from", url, code=4, says="SWAPDB 1")
-    assert kvd("MGET", "mine", "before", "after") == [None, b"1", None]
+    assert kvd("MGET", "before", "after") == [b"1", None]
     Migrator(url, "--skip-unsupported").has(s.call).stop()
     s.call("SET", "large", b"x" * ((8 << 20) + 1))
     ctl("--from", url, code=4, says="cannot apply database 0, SET large")
@@ -462,7 +471,8 @@ def selection():
     Migrator(s.url, "--restart").ends(2, "with --keyspace")
     assert caller(PORT, 2)("GET", "mine") == b"1"
     ctl("finish", "--force", "--keyspace", "default")
-    Migrator(s.url, "--force").follows().stop()
+    kvd("FLUSHALL")
+    Migrator(s.url).follows().stop()
     ctl("finish", "--force", "--keyspace", "default", code=2, says="without --db and --keyspace")
 
     kvd("DEL", "kvd:migrate")
@@ -663,7 +673,8 @@ def functions():
     assert (summary["libraries"], summary["unsupported"], libraries(kvd)) == (2, {"functions": 1}, want), summary
 
     s.run("FUNCTION FLUSH")
-    m = Migrator(s.url, "--db", "0", "--force").follows()
+    kvd("FLUSHDB")
+    m = Migrator(s.url, "--db", "0").follows()
     s.run("FUNCTION FLUSH")
     m.ends(4, "other keyspaces")
     assert libraries(kvd) == want
@@ -774,7 +785,8 @@ def exchanged_libraries():
 
     define(kvd, a="f", b="g")
     define(s.call, a="g", b="f")
-    Migrator(s.url, "--force").follows().stop()
+    kvd("FLUSHDB")
+    Migrator(s.url).follows().stop()
     assert libraries(kvd) == libraries(s.call)
     kvd("FUNCTION", "FLUSH")
 
@@ -803,7 +815,8 @@ def eviction():
     ctl("finish", "--force")
 
     s.run("CONFIG SET repl-diskless-sync-delay 1000")
-    m = Migrator(s.url, "--force")
+    kvd("FLUSHALL")
+    m = Migrator(s.url)
     m.await_("it asks for a snapshot", lambda: "asking" in m.text())
     kvctl("keyspace", "alter", "default", *evict)
     s.run("CONFIG SET repl-diskless-sync-delay 0")
@@ -1237,7 +1250,8 @@ def forced():
     s.run("SET late 1")
     ctl("finish", "--from", s.url, "--force", says="finished")
     assert kvd("GET", "late") == b"1"
-    Migrator(s.url, "--force").has(s.call).stop()
+    kvd("FLUSHDB")
+    Migrator(s.url).has(s.call).stop()
     s.process.kill()
     s.process.wait()
     ctl("finish", "--from", Server(number=1).url, "--force", code=4, says="--force without --from")

@@ -10,7 +10,7 @@ import time
 
 import redis
 from migrate import (CTL, FAR, PORT, Migrator, Server, caller, ctl, fail_over, kvctl, kvd, libraries, library, main,
-                     replicated_pair, same, sentinel, spawn, stack, until)
+                     replicated_pair, same, sentinel, spares_keys, spawn, stack, until)
 from resp_lib import parse
 
 SEED = int(os.environ.get("TEST_SEED", 1))
@@ -134,13 +134,13 @@ def refusals():
         ctl("--to", s.url, code=4, says=f"database {db} of Redis has other keys")
     assert s.call("KEYS", "*") == [b"theirs"]
     Migrator(s.url, "--db", "0").follows().stop()
-    ctl("--to", s.url, "--db", "0", "--force", code=4, says="into kvd is not finished")
+    ctl("--to", s.url, "--db", "0", code=4, says="into kvd is not finished")
     ctl("finish", "--force", "--db", "0")
     kvd("FUNCTION", "FLUSH")
     kvd("DEL", "theirs")
 
-    first = Back(s.url, "--force").has(s.call)
-    assert (s.call("EXISTS", "theirs"), caller(s.port, 9)("DBSIZE"), libraries(s.call)) == (0, 0, [])
+    s.run("FLUSHALL; FUNCTION FLUSH")
+    first = Back(s.url).has(s.call)
     second = Back(s.url).has(s.call)
     first.ends(4, "another process")
     finish = spawn(CTL + ["migrate", "finish", "--to", s.url], stderr=subprocess.PIPE, text=True)
@@ -152,8 +152,8 @@ def refusals():
     kvd("SET", "n", "late")
     second.process.send_signal(signal.SIGCONT)
     second.ends(4, "another process")
+    spares_keys(("--to", s.url), "other keys")
     assert s.call("GET", "n") == b"theirs"
-    ctl("--to", s.url, code=4, says="other keys")
 
 
 def changes():

@@ -161,7 +161,8 @@ static int row_refuse(struct migration *m, struct destination *d, const struct k
     (void)row, (void)context;
     char name[KV_NAME_BYTES_MAX + 1];
     (void)databases_name(&m->databases, d->number, name);
-    kvctl_say(m->k, "keyspace %s has keys; next: --force deletes them, --db and --keyspace choose another", name);
+    kvctl_say(m->k, "keyspace %s has keys; next: choose another with --db and --keyspace, or empty it with FLUSHDB",
+              name);
     return EXIT_CONDITION;
 }
 
@@ -230,8 +231,9 @@ static int load(struct migration *m, struct snapshot *snapshots)
     return code == EXIT_OK ? destinations_open(m) : code; /* the loader may have created keyspaces */
 }
 
-int migration_copy(struct migration *m, bool must_be_empty)
+int migration_copy(struct migration *m)
 {
+    bool must_be_empty = m->destinations[0].checkpoint.phase == PHASE_NONE;
     uint32_t count = m->source.shard_count;
     struct snapshot *snapshots = calloc(count, sizeof *snapshots);
     if (snapshots == NULL) {

@@ -75,13 +75,12 @@ static int follow(struct migration *m, const struct args *a)
     if (code != EXIT_OK) return code;
     if (is_alive) return refuse(m, "another kvctl migrate is running");
     if (c->phase == PHASE_FINISH) return refuse(m, "the cut-over has begun; next: kvctl migrate finish");
-    bool must_be_empty = c->phase == PHASE_NONE && args_get(a, "force") == NULL;
     bool resumes = c->phase == PHASE_FOLLOW && args_get(a, "restart") == NULL;
     if (resumes) code = eviction_check_migration(m);
     if (code == EXIT_OK && resumes) code = migration_layout_check(m);
     if (code == EXIT_OK && c->phase == PHASE_NONE) code = migration_check_preface(m);
     if (code == EXIT_OK && c->phase != PHASE_NONE) code = claim(m);
-    if (code == EXIT_OK && !resumes) code = migration_copy(m, must_be_empty);
+    if (code == EXIT_OK && !resumes) code = migration_copy(m);
     if (code == EXIT_OK && !resumes) code = eviction_check_migration(m);
     m->shows_lag = !m->k->quiet;
     m->may_copy_again = source_has_sentinel(&m->source);
@@ -90,7 +89,7 @@ static int follow(struct migration *m, const struct args *a)
         if (code != MIGRATION_DIVERGED) continue;
         kvctl_say(m->k, "the new master cannot continue where kvd stands; copying all keys again");
         link_close(&m->shards[0].link);
-        code = migration_copy(m, false);
+        code = migration_copy(m);
     }
     if (code == MIGRATION_INTERRUPTED && c->phase == PHASE_FOLLOW) {
         kvctl_say(m->k, "stopped; the same command resumes. Keys do not expire until kvctl migrate finish");

@@ -161,8 +161,9 @@ uint32_t migration_timeout_ms(const struct migration *m);                /* of a
 uint64_t migration_wall_ms(const struct migration *m);
 void migration_describe(struct kv_buf *out, uint32_t database, struct kv_slice command, struct kv_slice key);
 
-/* copy.c: replaces the keys by a snapshot of each shard, and leaves the links open. */
-int migration_copy(struct migration *m, bool must_be_empty);
+/* copy.c: replaces the keys by a snapshot of each shard, and leaves the links open. Only a checkpoint shows that keys
+ * are a copy, so it refuses keyspaces that have keys but no checkpoint. */
+int migration_copy(struct migration *m);
 /* copy.c: receives a snapshot of one shard and checks it, as the copy would. It stores nothing.
  * MIGRATION_REFUSED: the shard sends none, and the connection of its link says why. */
 struct loader;

@@ -82,8 +82,8 @@ static int library_refuse(void *context, const char *difference, struct kv_slice
     struct outbound *o = context;
     bool is_deleted = strcmp(difference, "missing") == 0 && migration_selection(o->m) == SELECTION_ALL;
     if (!is_deleted && strcmp(difference, "value") != 0) return EXIT_OK;
-    kvctl_say(o->m->k, "Redis has its own function library %.*s; next: --force replaces it", (int)name.size,
-              (const char *)name.data);
+    kvctl_say(o->m->k, "Redis has its own function library %.*s; next: FUNCTION DELETE, if nobody needs it",
+              (int)name.size, (const char *)name.data);
     return EXIT_CONDITION;
 }
 
@@ -137,8 +137,8 @@ static int database_inspect(struct outbound_database *db)
         kvctl_say(o->m->k, "Redis has no database %u; next: raise its setting databases", db->number);
     else if (db->is_wanted && !d->has_feed)
         kvctl_say(o->m->k, "keyspace %s has no change feed; next: kvctl keyspace alter %s --feed 1h", name, name);
-    else if (db->has_keys && (db->owner == 0 || !db->is_wanted) && !o->may_delete)
-        kvctl_say(o->m->k, "database %u of Redis has other keys; next: --force deletes them", db->number);
+    else if (db->has_keys && (db->owner == 0 || !db->is_wanted))
+        kvctl_say(o->m->k, "database %u of Redis has other keys; next: FLUSHDB, if nobody needs them", db->number);
     else return EXIT_OK;
     return EXIT_CONDITION;
 }
@@ -147,10 +147,8 @@ static int database_claim(struct outbound_database *db)
 {
     struct outbound *o = db->o;
     if (!db->is_wanted) {
-        if (db->has_keys) transaction_command(&db->batch, KV_OP_FLUSHDB, NULL, 0);
-        int code = db->has_keys ? outbound_commit(db, NULL) : EXIT_OK;
         database_close(db);
-        return code;
+        return EXIT_OK;
     }
     if (o->copies_all) kv_buf_clear(&db->cursor);
     outbound_checkpoint_put_number(db, "owner", o->owner);
@@ -177,15 +175,14 @@ static int survey(struct outbound *o)
         if (code == EXIT_OK && is_new && (is_first || db->keyspace->kv != NULL)) code = database_inspect(db);
         if (code == EXIT_OK && is_first && db == home) code = server_check(o);
     }
-    if (code == EXIT_OK && home->owner == 0 && !o->may_delete)
-        code = functions_compare(m, &home->redis, library_refuse, o);
+    if (code == EXIT_OK && home->owner == 0) code = functions_compare(m, &home->redis, library_refuse, o);
     FOR_EACH_DATABASE(db, o)
     {
         if (code == EXIT_OK && db->watch == NULL) code = database_claim(db);
     }
     if (code != EXIT_OK) return code;
     o->has_claimed = true;
-    o->may_delete = o->copies_all = false;
+    o->copies_all = false;
     code = libraries_copy(o);
     FOR_EACH_DATABASE(db, o)
     {
@@ -286,7 +283,6 @@ int outbound_follow(struct migration *m, const struct args *a)
     struct outbound o;
     outbound_init(&o, m, false);
     o.copies_all = args_get(a, "restart") != NULL;
-    o.may_delete = args_get(a, "force") != NULL;
     int code = EXIT_OK;
     for (bool is_lost = false; code == EXIT_OK;) {
         code = follow_step(&o);

@@ -10,7 +10,9 @@
  *     claimed or deleted the checkpoint, nothing more is written.
  * (2) A key that differs from kvd has an event behind the `cursor`, or is listed in `postponed`. Without a cursor, any
  *     key may differ.
- * (3) The checkpoint is written after the keys. So (2) also holds in a server that has lost its last writes. */
+ * (3) The checkpoint is written after the keys. So (2) also holds in a server that has lost its last writes.
+ * (4) Only a checkpoint shows that keys are a copy. A database that has keys but no checkpoint is never claimed, and no
+ *     option overrides that, because a supervisor would repeat the option after the applications have moved. */
 
 struct key_list {
     struct kv_buf slices;
@@ -55,8 +57,7 @@ struct outbound {
     struct outbound_database databases[KV_DATABASE_MAX + 1]; /* the home is first */
     uint64_t owner;
     bool has_claimed;
-    bool may_delete; /* --force, until the first claim */
-    bool copies_all; /* --restart, likewise */
+    bool copies_all; /* --restart was given, and no claim has yet dropped the cursors. */
     uint64_t copied, libraries_digest;
     char why[CONNECTION_WHY_BYTES]; /* of the last MIGRATION_DISCONNECTED */
 };
