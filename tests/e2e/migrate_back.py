@@ -263,6 +263,27 @@ def lost_kvd():
     assert s.call("KEYS", "*") == [b"mark"]
 
 
+def supervised():
+    """A migrator that is restarted during the cut-over leaves the copy to it, but resumes after one that has failed."""
+    s = Server()
+    feed()
+    m = Back(s.url).has(s.call)
+    m.process.kill()  # It stays marked as running, so finish waits for it.
+    m.process.wait()
+    owner = s.call("HGET", "kvd:migrate", "owner")
+    finish = spawn(CTL + ["migrate", "finish", "--to", s.url])
+    until("finish claims the copy", lambda: s.call("HGET", "kvd:migrate", "owner") != owner)
+    finish.kill()
+    if not s.call("EXISTS", "kvd:migrate"):
+        return print("skipped: finish has ended before the test could stop it")
+    Back(s.url).ends(4, "the cut-over has begun")
+    finish = spawn(CTL + ["migrate", "finish", "--to", s.url], stderr=subprocess.PIPE, text=True)
+    until("finish ends", lambda: kvd("INCR", "n") and finish.poll() is not None)
+    assert finish.returncode == 4 and "still being written" in finish.stderr.read()
+    Back(s.url).has(s.call)
+    ctl("finish", "--to", s.url)
+
+
 def behind_sentinel():
     old, new = replicated_pair()
     sentinel(old, number=2)

@@ -124,7 +124,9 @@ static int database_inspect(struct outbound_database *db)
     bool is_lacking = code == MIGRATION_REFUSED;
     if (code != EXIT_OK && !is_lacking) return code;
     if (o->has_claimed && db->owner != 0 && db->owner != o->owner)
-        return db->owner % 2 == 0 ? MIGRATION_FINISHED : MIGRATION_TAKEN;
+        return owner_is_finish(db->owner) ? MIGRATION_FINISHED : MIGRATION_TAKEN;
+    if (db == o->databases && owner_is_finish(db->owner) && !owner_is_finish(o->owner))
+        return refuse(o, "the cut-over has begun; next: kvctl migrate finish --to");
     if (d->checkpoint.phase != PHASE_NONE)
         return refuse(o, "a migration into kvd is not finished; next: kvctl migrate finish --from");
     db->is_wanted = d->kv != NULL && (db == o->databases || db->owner != 0 || (d->has_feed && !is_lacking));
@@ -152,7 +154,7 @@ static int database_claim(struct outbound_database *db)
     }
     if (o->copies_all) kv_buf_clear(&db->cursor);
     outbound_checkpoint_put_number(db, "owner", o->owner);
-    if (o->owner % 2 != 0) outbound_checkpoint_put_number(db, "running", 1);
+    if (!owner_is_finish(o->owner)) outbound_checkpoint_put_number(db, "running", 1);
     if (db->cursor.size == 0) outbound_checkpoint_put(db, "verified", kv_str(""));
     int code = outbound_commit(db, NULL);
     db->owner = o->owner;
@@ -414,6 +416,14 @@ static int finish_begin(struct outbound *o, struct migration *m)
     return code == EXIT_OK && o->databases[0].owner == 0 ? refuse(o, "there is no migration to finish") : code;
 }
 
+/* Lets a migrator claim the copy again after a cut-over that has failed. */
+static void finish_release(struct outbound_database *home)
+{
+    if (!owner_is_finish(home->owner) || !home->redis.is_open) return;
+    outbound_checkpoint_put_number(home, "owner", home->owner + 1);
+    (void)outbound_commit(home, NULL);
+}
+
 int outbound_finish(struct migration *m, const struct args *)
 {
     struct outbound o;
@@ -427,6 +437,7 @@ int outbound_finish(struct migration *m, const struct args *)
     if (code == EXIT_OK) code = survey(&o); /* for a new database or library */
     if (code == EXIT_OK) code = quiet_check(&o, watches);
     if (code == EXIT_OK) code = outbound_checkpoints_delete(&o);
+    else if (code != MIGRATION_DISCONNECTED) finish_release(&o.databases[0]);
     if (code == EXIT_OK) code = finished_print(&o);
     for (uint32_t i = 0; i <= KV_DATABASE_MAX; i++) kv_watch_close(watches[i]);
     m->is_forced = m->is_forced && code != MIGRATION_DISCONNECTED; /* --force goes on only without kvd */

@@ -52,6 +52,11 @@ struct outbound_database {
     struct kv_buf verified; /* the cursor at the end of the last `migrate verify` that found no difference */
 };
 
+static inline bool owner_is_finish(uint64_t owner)
+{
+    return owner != 0 && owner % 2 == 0;
+}
+
 struct outbound {
     struct migration *m;
     struct outbound_database databases[KV_DATABASE_MAX + 1]; /* the home is first */

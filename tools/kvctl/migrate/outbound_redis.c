@@ -92,7 +92,7 @@ static int owner_check(struct outbound_database *db)
     (void)reply_take(&reply);
     uint64_t owner = number_of(reply_take(&reply));
     db->asked = number_of(reply_take(&reply));
-    return owner == db->owner ? EXIT_OK : owner != 0 && owner % 2 == 0 ? MIGRATION_FINISHED : MIGRATION_TAKEN;
+    return owner == db->owner ? EXIT_OK : owner_is_finish(owner) ? MIGRATION_FINISHED : MIGRATION_TAKEN;
 }
 
 /* Returns the number of commands that it has queued. Redis 7.4 has field deadlines, but no HSETEX. */
