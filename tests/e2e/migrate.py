@@ -82,7 +82,7 @@ class Server:
         return self.call("COMMAND", "INFO", command) != [None]
 
     def info(self, name):
-        return self.call("INFO").decode().split(f"\n{name}:")[1].split()[0]
+        return self.call("INFO", "ALL").decode().split(f"\n{name}:")[1].split()[0]
 
 
 def sentinel(master, *settings, number=1, name="orders"):

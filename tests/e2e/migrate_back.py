@@ -9,7 +9,7 @@ import subprocess
 import time
 
 import redis
-from migrate import (CTL, FAR, PORT, Migrator, Server, caller, ctl, fail_over, kvctl, kvd, libraries, library, main,
+from migrate import (CTL, FAR, PORT, TMP, Migrator, Server, caller, ctl, fail_over, kvctl, kvd, libraries, library, main,
                      replicated_pair, same, sentinel, spares_keys, spawn, stack, until)
 from resp_lib import parse
 
@@ -175,8 +175,9 @@ def changes():
     caller(PORT, 3)("RPUSH", "list", "a")
     m.ends(4, "kvctl keyspace alter db3 --feed 1h")
     feed("db3")
+    s.run("SET c stale")
     m = Back(s.url).has(caller(s.port, 3), db=3)
-    assert "database 0: copied" not in m.text()
+    assert s.call("GETSET", "c", 3) == b"stale", "database 0 was copied again"
 
     s.run("DEL a; PERSIST b; SET stray 1")
     found = set(ctl("verify", "--to", s.url, code=4).splitlines()[:-1])
@@ -249,6 +250,63 @@ def lost_positions():
     ctl("finish", "--to", s.url)
 
 
+def first_copy_break(s):
+    """Redis refuses the key that the scan of the hash slots reaches last, which ends the migrator after one page."""
+    s.run("FLUSHALL; ACL SETUSER default resetkeys ~kvd:migrate ~{b}*")
+    kvd("MSET", "{a}last", 1, *(word for i in range(4200) for word in (f"{{b}}{i}", i)))
+    ctl("--to", s.url, code=5, says="NOPERM")
+    s.run("ACL SETUSER default allkeys; CONFIG RESETSTAT")
+
+
+def first_copy():
+    """An interrupted first copy resumes, and takes the changes of the keys that it has passed."""
+    s = Server()
+    feed()
+    first_copy_break(s)
+    ctl("finish", "--to", s.url, code=4, says="not complete")
+    kvd("DEL", "{b}0")
+    kvd("SET", "{b}1", "changed")
+    Back(s.url).follows()
+    assert int(s.info("cmdstat_restore").removeprefix("calls=").split(",")[0]) < 200
+    ctl("finish", "--to", s.url)
+    ctl("verify", "--to", s.url, says="4200 keys: 0 differ")
+
+
+def restores():
+    """A restore or an undo replaces the keyspace while the migrator follows, is away, or is in its first copy."""
+    s, backup = Server(), f"{TMP}/backup-{time.time_ns()}"
+    kvd("MSET", "kept", 1, "deleted", 2)
+    kvd("HSET", "hash", "field", "old")
+    kvctl("backup", "create", backup)
+    feed()
+    kvd("DEL", "deleted")
+    kvd("HSET", "hash", "field", "new")
+    kvd("SET", "added", 3)
+
+    def arrives(m, field):
+        m.has(s.call)
+        assert s.call("HGET", "hash", "field") == field
+        ctl("verify", "--to", s.url)
+        return m
+
+    def restore():
+        kvctl("backup", "restore", backup, "--force", "--no-users")
+
+    m = arrives(Back(s.url), b"new")
+    restore()
+    arrives(m, b"old")
+    kvctl("backup", "undo")
+    arrives(m, b"new").stop()
+    first_copy_break(s)
+    restore()
+    arrives(Back(s.url), b"old").stop()
+    kvd("SET", "kept", "until the undo")
+    kvctl("backup", "undo")
+    ctl("finish", "--to", s.url)
+    assert s.call("MGET", "kept", "deleted", "added") == [b"1", None, b"3"]
+    ctl("verify", "--to", s.url, says=": 0 differ")
+
+
 def lost_kvd():
     """Without kvd, --force hands Redis over, and the migrator writes no more when kvd returns."""
     s, pid = Server(), int(os.environ["KVD_PID"])
@@ -267,19 +325,13 @@ def supervised():
     """A migrator that is restarted during the cut-over leaves the copy to it, but resumes after one that has failed."""
     s = Server()
     feed()
-    m = Back(s.url).has(s.call)
-    m.process.kill()  # It stays marked as running, so finish waits for it.
-    m.process.wait()
-    owner = s.call("HGET", "kvd:migrate", "owner")
-    finish = spawn(CTL + ["migrate", "finish", "--to", s.url])
-    until("finish claims the copy", lambda: s.call("HGET", "kvd:migrate", "owner") != owner)
-    finish.kill()
-    if not s.call("EXISTS", "kvd:migrate"):
-        return print("skipped: finish has ended before the test could stop it")
+    Back(s.url).has(s.call).stop()
+    s.run("HSET kvd:migrate owner 2")  # This stands for the claim of a finish.
     Back(s.url).ends(4, "the cut-over has begun")
-    finish = spawn(CTL + ["migrate", "finish", "--to", s.url], stderr=subprocess.PIPE, text=True)
-    until("finish ends", lambda: kvd("INCR", "n") and finish.poll() is not None)
-    assert finish.returncode == 4 and "still being written" in finish.stderr.read()
+    kvd("SET", "late", 1)
+    s.run("ACL SETUSER default resetkeys ~kvd:migrate ~mark")
+    ctl("finish", "--to", s.url, code=5, says="NOPERM")
+    s.run("ACL SETUSER default allkeys")
     Back(s.url).has(s.call)
     ctl("finish", "--to", s.url)
 

@@ -58,7 +58,7 @@ def way_back() -> None:
             def cpu() -> list[float]:
                 return [kvd.cpu_seconds(), time.clock_gettime(~migrator.pid << 3 | 2), copy.cpu_seconds()]
 
-            copy_s = timed(lambda: until("the copy", lambda: copy.call("HGET", "kvd:migrate", "cursor"), 600))
+            copy_s = timed(lambda: until("the copy", lambda: copy.call("HGET", "kvd:migrate", "scan") == b"", 600))
             before = cpu()
             load = "--keys", keys, "--rate", 10000, "--depth", 32
             rate = kvbench(*kvd.target(), *load, "--seconds", seconds, "--warmup", 0)["rate"]

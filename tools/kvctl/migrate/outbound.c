@@ -42,9 +42,11 @@ static void database_close(struct outbound_database *db)
     for (void *large; kv_map_next(&db->large_keys, &cursor, &slot, &large);) free(large);
     kv_map_free(&db->large_keys);
     kv_watch_close(db->watch);
+    kv_scan_close(db->scan);
     connection_close(&db->redis);
     transaction_free(&db->batch);
     kv_buf_free(&db->cursor);
+    kv_buf_free(&db->scan_cursor);
     kv_buf_free(&db->postponed);
     kv_buf_free(&db->verified);
     *db = (struct outbound_database){.o = db->o, .number = db->number, .keyspace = db->keyspace};
@@ -155,7 +157,10 @@ static int database_claim(struct outbound_database *db)
     if (o->copies_all) kv_buf_clear(&db->cursor);
     outbound_checkpoint_put_number(db, "owner", o->owner);
     if (!owner_is_finish(o->owner)) outbound_checkpoint_put_number(db, "running", 1);
-    if (db->cursor.size == 0) outbound_checkpoint_put(db, "verified", kv_str(""));
+    if (db->cursor.size == 0) {
+        outbound_checkpoint_put(db, "cursor", kv_str(""));
+        outbound_checkpoint_put(db, "verified", kv_str(""));
+    }
     int code = outbound_commit(db, NULL);
     db->owner = o->owner;
     db->current_ms = kvctl_now_ms();
@@ -188,9 +193,7 @@ static int survey(struct outbound *o)
     code = libraries_copy(o);
     FOR_EACH_DATABASE(db, o)
     {
-        if (code != EXIT_OK || db->watch != NULL || !db->is_wanted) continue;
-        code = outbound_watch_open(db, kv_buf_slice(&db->cursor), &db->watch);
-        if (code == EXIT_OK && db->cursor.size == 0) code = outbound_copy_all(db);
+        if (code == EXIT_OK && db->watch == NULL && db->is_wanted) code = outbound_copy_open(db);
     }
     m->surveyed_ms = kvctl_now_ms();
     return code;
@@ -207,7 +210,7 @@ static int rounds_make(struct outbound *o, bool is_urgent, bool *have_caught_up)
         if (code == EXIT_OK && db->watch != NULL) code = outbound_round(db, is_urgent, &has_caught_up);
         *have_caught_up = *have_caught_up && has_caught_up;
         if (code != MIGRATION_EXPIRED) continue;
-        kvctl_say(o->m->k, "database %u: the feed no longer has the last changes; copying all keys again", db->number);
+        kvctl_say(o->m->k, "database %u: its feed has expired, or it was restored; copying all keys again", db->number);
         outbound_checkpoint_put(db, "cursor", kv_str(""));
         code = outbound_commit(db, NULL);
         database_close(db);
@@ -223,8 +226,10 @@ static int lag_show(struct outbound *o)
 {
     struct migration *m = o->m;
     uint64_t now_ms = kvctl_now_ms(), oldest_ms = now_ms, postponed = 0, slot;
+    bool is_complete = true;
     FOR_EACH_DATABASE(db, o)
     {
+        is_complete = is_complete && db->scan == NULL;
         if (db->watch != NULL && db->current_ms < oldest_ms) oldest_ms = db->current_ms;
         uint32_t cursor = 0;
         for (void *value; kv_map_next(&db->large_keys, &cursor, &slot, &value);) {
@@ -233,7 +238,8 @@ static int lag_show(struct outbound *o)
             if (l->changed_ms != 0 && l->changed_ms < oldest_ms) oldest_ms = l->changed_ms;
         }
     }
-    uint64_t digest = 1 + o->copied + postponed + (now_ms - oldest_ms) / SHOW_MS;
+    const char *state = is_complete ? "following" : "copying";
+    uint64_t digest = 1 + is_complete + o->copied + postponed + (now_ms - oldest_ms) / SHOW_MS;
     if (m->k->quiet || digest == m->shown_digest || (now_ms - m->shown_ms < SHOW_MS && m->shown_digest != 0))
         return EXIT_OK;
     m->shown_ms = now_ms;
@@ -241,14 +247,14 @@ static int lag_show(struct outbound *o)
     struct kv_buf line = {};
     if (m->k->format == FORMAT_JSON) {
         struct kv_json json = output_record(&line);
-        kv_json_str(&json, "state", "following");
+        kv_json_str(&json, "state", state);
         kv_json_u64(&json, "lag_ms", now_ms - oldest_ms);
         kv_json_u64(&json, "keys", o->copied);
         kv_json_u64(&json, "postponed", postponed);
         kv_json_u64(&json, "skipped", m->skipped);
         output_record_end(&json);
     } else {
-        kv_buf_printf(&line, "following: lag %" PRIu64 " ms; %" PRIu64 " keys copied, %" PRIu64 " large keys wait",
+        kv_buf_printf(&line, "%s: lag %" PRIu64 " ms; %" PRIu64 " keys copied, %" PRIu64 " large keys wait", state,
                       now_ms - oldest_ms, o->copied, postponed);
         if (m->skipped > 0) kv_buf_printf(&line, ", %" PRIu64 " skipped", m->skipped);
         kv_buf_append_text(&line, "\n");
@@ -314,7 +320,7 @@ static int checkpoints_read(struct outbound *o)
     {
         int code = outbound_database_of(o, db->number) == db ? outbound_checkpoint_read(db) : EXIT_OK;
         if (code != EXIT_OK && code != MIGRATION_REFUSED) return code;
-        if (db->owner != 0 && db->cursor.size == 0)
+        if (db->owner != 0 && (db->cursor.size == 0 || db->scan_cursor.size > 0))
             return refuse(o, "the copy is not complete; next: kvctl migrate --to, until it prints following");
     }
     return EXIT_OK;
@@ -378,16 +384,24 @@ static int quiet_check(struct outbound *o, struct kv_watch *const *watches)
     return EXIT_OK;
 }
 
+/* Copies all that Redis lacks, including new databases and libraries. */
+static int rest_copy(struct outbound *o)
+{
+    int code = survey(o);
+    for (bool have_caught_up = false; code == EXIT_OK && !have_caught_up;) code = rounds_make(o, true, &have_caught_up);
+    return code;
+}
+
 static int last_rounds_make(struct outbound *o)
 {
     struct outbound_database *home = &o->databases[0];
-    int code = survey(o);
+    uint64_t handover_ms = kvctl_now_ms() + HANDOVER_MS;
+    int code = rest_copy(o);
+    /* Without an earlier verify, the keys of these rounds are compared. `cursor` is still the one of the claim. */
     FOR_EACH_DATABASE(db, o)
-    { /* Without a verify, the keys of these rounds are checked. */
+    {
         if (db->verified.size == 0) kv_buf_append_slice(&db->verified, kv_buf_slice(&db->cursor));
     }
-    uint64_t handover_ms = kvctl_now_ms() + HANDOVER_MS;
-    for (bool have_caught_up = false; code == EXIT_OK && !have_caught_up;) code = rounds_make(o, true, &have_caught_up);
     if (code == EXIT_OK) code = migration_verify_cut_over(o->m);
     while (code == EXIT_OK && home->is_running && kvctl_now_ms() < handover_ms) {
         (void)poll(NULL, 0, ROUND_MS / 4);
@@ -434,7 +448,7 @@ int outbound_finish(struct migration *m, const struct args *)
     if (code == EXIT_OK) (void)poll(NULL, 0, QUIET_MS);
     if (code == EXIT_OK) code = quiet_check(&o, watches);
     if (code == EXIT_OK) code = last_rounds_make(&o);
-    if (code == EXIT_OK) code = survey(&o); /* for a new database or library */
+    if (code == EXIT_OK) code = rest_copy(&o); /* The comparison may have taken long. */
     if (code == EXIT_OK) code = quiet_check(&o, watches);
     if (code == EXIT_OK) code = outbound_checkpoints_delete(&o);
     else if (code != MIGRATION_DISCONNECTED) finish_release(&o.databases[0]);

@@ -8,8 +8,8 @@
  * Each database of Redis holds a checkpoint, a hash under CHECKPOINT_KEY.
  * (1) Every write to Redis is a transaction that depends on the checkpoint's `owner`. So once another process has
  *     claimed or deleted the checkpoint, nothing more is written.
- * (2) A key that differs from kvd has an event behind the `cursor`, or is listed in `postponed`. Without a cursor, any
- *     key may differ.
+ * (2) A key that differs from kvd has an event after the `cursor`, is listed in `postponed`, or is still ahead of the
+ *     `scan` of the first copy. Without a cursor, any key may differ.
  * (3) The checkpoint is written after the keys. So (2) also holds in a server that has lost its last writes.
  * (4) Only a checkpoint shows that keys are a copy. A database that has keys but no checkpoint is never claimed, and no
  *     option overrides that, because a supervisor would repeat the option after the applications have moved. */
@@ -39,6 +39,7 @@ struct outbound_database {
     struct connection redis;
     struct transaction batch; /* for Redis */
     struct kv_watch *watch;   /* NULL: the database is not being copied */
+    struct kv_scan *scan;     /* Lists the keys that the first copy has not reached. NULL: that copy is complete. */
     struct kv_map large_keys; /* by hash; owned */
     uint64_t current_ms;      /* Redis has all that kvd had then, except for large keys. */
     uint64_t saved_digest;
@@ -48,7 +49,7 @@ struct outbound_database {
     uint64_t owner;         /* odd: a migrator; even: `migrate finish`; 0: there is no checkpoint */
     uint64_t asked, served; /* `migrate verify` raises the first, and the migrator the second when it has caught up. */
     bool is_running;        /* A migrator has claimed it, and has not said that it has stopped. */
-    struct kv_buf cursor, postponed;
+    struct kv_buf cursor, scan_cursor, postponed;
     struct kv_buf verified; /* the cursor at the end of the last `migrate verify` that found no difference */
 };
 
@@ -81,10 +82,12 @@ int outbound_checkpoints_delete(struct outbound *o); /* all at once */
 
 /* outbound_keys.c */
 void outbound_postpone(struct outbound_database *db, struct kv_slice key, uint64_t wait_ms, bool is_changed);
-/* Copies the keys that have changed, but at most one list of them. A large key waits for its time unless
- * `is_urgent`. MIGRATION_EXPIRED: the feed no longer has the cursor. */
+/* Copies a bounded number of changed keys, and the next page of the first copy. A large key waits for its time unless
+ * `is_urgent`. MIGRATION_EXPIRED: kvd can no longer continue from the checkpoint. */
 int outbound_round(struct outbound_database *db, bool is_urgent, bool *has_caught_up);
-int outbound_copy_all(struct outbound_database *db); /* from the watch's position on */
+/* Opens the watch and the scan at the checkpoint. Without a cursor, it deletes the keys that kvd lacks, and begins the
+ * first copy. */
+int outbound_copy_open(struct outbound_database *db);
 /* Calls `visit` with the keys that have changed since `verified`. Sets *is_unknown if the feed cannot list them. */
 int outbound_changes_visit(struct outbound_database *db, row_visitor *visit, void *context, bool *is_unknown);
 int outbound_watch_open(struct outbound_database *db, struct kv_slice cursor, struct kv_watch **out);

@@ -1,6 +1,5 @@
 /* Copies keys from kvd to Redis. A key goes by DUMP and RESTORE, which replaces it at once. If either side refuses
  * that, as for a very large key, it goes in pieces (value.c). */
-#include <inttypes.h>
 #include <poll.h>
 #include <stdlib.h>
 
@@ -18,8 +17,7 @@ enum {
     LARGE_BYTES = 64 << 10,
     LARGE_BYTES_PER_MS = 2048, /* A large key that keeps changing is copied at this rate. */
     LARGE_KEYS_MAX = 4096,
-    CONFLICT_WAIT_MS = 1000,
-    SHOW_MS = 2000
+    CONFLICT_WAIT_MS = 1000
 };
 
 void key_list_add(struct key_list *l, struct kv_slice key)
@@ -294,7 +292,7 @@ static int strays_delete(struct outbound_database *db)
 
 static int checkpoint_save(struct outbound_database *db)
 {
-    const char *text = kv_watch_cursor(db->watch);
+    const char *text = kv_watch_cursor(db->watch), *scan = db->scan != NULL ? kv_scan_cursor(db->scan) : "";
     uint32_t cursor = 0;
     uint64_t slot;
     kv_buf_clear(&db->postponed);
@@ -304,8 +302,10 @@ static int checkpoint_save(struct outbound_database *db)
     }
     if (text == NULL || db->postponed.failed) return migration_out_of_memory(db->o->m);
     uint64_t digest = kv_hash64(kv_str(text), kv_hash64(kv_buf_slice(&db->postponed), db->served));
+    digest = kv_hash64(kv_str(scan), digest);
     if (digest != db->saved_digest) {
         outbound_checkpoint_put(db, "cursor", kv_str(text));
+        outbound_checkpoint_put(db, "scan", kv_str(scan));
         outbound_checkpoint_put(db, "postponed", kv_buf_slice(&db->postponed));
         outbound_checkpoint_put_number(db, "served", db->served);
     }
@@ -313,39 +313,36 @@ static int checkpoint_save(struct outbound_database *db)
     return outbound_commit(db, NULL);
 }
 
-struct scanning {
-    struct outbound_database *db;
-    struct key_list keys;
-    uint64_t count;
-};
+/* ---- the first copy ---- */
 
-static int row_copy(struct migration *m, struct destination *, const struct kv_row *row, void *context)
+int outbound_copy_open(struct outbound_database *db)
 {
-    struct scanning *s = context;
-    key_list_add(&s->keys, row->key);
-    if (++s->count % PAGE_KEYS != 0) return EXIT_OK;
-    if (!m->k->quiet && kvctl_now_ms() - m->shown_ms >= SHOW_MS) {
-        m->shown_ms = kvctl_now_ms();
-        kvctl_say(m->k, "database %u: copied %" PRIu64 " keys so far", s->db->number, s->count - PAGE_KEYS);
-    }
-    return keys_copy(s->db, &s->keys, KV_OP_DUMP);
+    bool is_new = db->cursor.size == 0;
+    if (is_new) kv_buf_clear(&db->scan_cursor);
+    int code = outbound_watch_open(db, kv_buf_slice(&db->cursor), &db->watch);
+    if (code == EXIT_OK && is_new) code = strays_delete(db);
+    if (code != EXIT_OK || (!is_new && db->scan_cursor.size == 0)) return code;
+    struct kv_scan_options options = {.cursor = kv_buf_slice(&db->scan_cursor)};
+    return kv_scan_open(db->keyspace->kv, &options, &db->scan) == KV_OK ? EXIT_OK : migration_out_of_memory(db->o->m);
 }
 
-int outbound_copy_all(struct outbound_database *db)
+/* Lists the next page of keys, and closes the scan at its end. A restore of the keyspace makes kvd refuse the scan. */
+static int scan_read(struct outbound_database *db, struct key_list *keys)
 {
     struct migration *m = db->o->m;
-    struct scanning s = {.db = db};
-    db->current_ms = m->shown_ms = kvctl_now_ms();
-    db->saved_digest = 0;
-    outbound_checkpoint_put(db, "cursor", kv_str(""));
-    int code = outbound_commit(db, NULL);
-    if (code == EXIT_OK) code = strays_delete(db);
-    if (code == EXIT_OK) code = destination_scan(m, db->keyspace, row_copy, &s);
-    if (code == EXIT_OK) code = keys_copy(db, &s.keys, KV_OP_DUMP);
-    key_list_free(&s.keys);
-    if (code == EXIT_OK) code = checkpoint_save(db);
-    if (code == EXIT_OK && !m->k->quiet) kvctl_say(m->k, "database %u: copied %" PRIu64 " keys", db->number, s.count);
-    return code;
+    struct kv_result r = {};
+    for (size_t i = 0; i < PAGE_KEYS; i++) {
+        struct kv_row row;
+        while (kv_scan_next(db->scan, &row, &r) != KV_OK && r.err != KV_NOT_FOUND && migration_waits_out(m, &r))
+            continue;
+        if (r.err != KV_OK) break;
+        key_list_add(keys, row.key);
+    }
+    if (r.err == KV_NO_KEYSPACE || r.err == KV_BAD_ARGUMENT) return MIGRATION_EXPIRED;
+    if (r.err != KV_NOT_FOUND) return r.err == KV_OK ? EXIT_OK : kvctl_fail(m->k, &r);
+    kv_scan_close(db->scan);
+    db->scan = NULL;
+    return EXIT_OK;
 }
 
 /* ---- the feed ---- */
@@ -400,8 +397,10 @@ int outbound_round(struct outbound_database *db, bool is_urgent, bool *has_caugh
     uint64_t start_ms = kvctl_now_ms(), asked = db->asked;
     bool has_flush = false;
     int code = changes_read(db, db->watch, &keys, &has_flush);
-    *has_caught_up = code == MIGRATION_CAUGHT_UP;
-    if (*has_caught_up) code = EXIT_OK;
+    bool has_all_changes = code == MIGRATION_CAUGHT_UP;
+    if (has_all_changes) code = EXIT_OK;
+    if (code == EXIT_OK && db->scan != NULL) code = scan_read(db, &keys);
+    *has_caught_up = has_all_changes && db->scan == NULL;
     is_urgent = *has_caught_up && (is_urgent || asked != db->served);
     if (code == EXIT_OK) large_keys_release(db, is_urgent ? UINT64_MAX : start_ms, &keys);
     if (code == EXIT_OK && has_flush) code = strays_delete(db);

@@ -45,9 +45,10 @@ int outbound_checkpoint_read(struct outbound_database *db)
     db->served = number_of(reply_field(reply, "served"));
     db->is_running = number_of(reply_field(reply, "running")) != 0;
     text_keep(&db->cursor, reply_field(reply, "cursor"));
+    text_keep(&db->scan_cursor, reply_field(reply, "scan"));
     text_keep(&db->postponed, reply_field(reply, "postponed"));
     text_keep(&db->verified, reply_field(reply, "verified"));
-    bool has_failed = db->cursor.failed || db->postponed.failed || db->verified.failed;
+    bool has_failed = db->cursor.failed || db->scan_cursor.failed || db->postponed.failed || db->verified.failed;
     return has_failed ? migration_out_of_memory(db->o->m) : EXIT_OK;
 }
 
