@@ -6,6 +6,7 @@ import os
 import random
 import signal
 import subprocess
+import threading
 import time
 
 import redis
@@ -196,6 +197,29 @@ def changes():
     assert libraries(s.call) == libraries(kvd)
     kvd("FUNCTION", "FLUSH")
     feed("db3", retention="off")
+
+
+def busy_queues():
+    """In either direction, verify takes no key that comes and goes for a difference, and then exits with 0."""
+    def toggle(call, is_over):
+        while not is_over.wait(0.002):
+            keys = rng.sample(range(100), 100)
+            call("MSET", *(word for key in keys[:50] for word in (key, "same")))
+            call("DEL", *keys[50:])
+
+    s, rng = Server(), random.Random(SEED)
+    for migrator, port in ((Migrator, s.port), (Back, PORT)):
+        m, is_over = migrator(s.url).follows(), threading.Event()
+        thread = threading.Thread(target=toggle, args=[caller(port), is_over])
+        stack.callback(is_over.set)
+        thread.start()
+        for _ in range(3):
+            ctl("verify", m.direction, s.url, says=": 0 differ")
+        is_over.set()
+        thread.join()
+        ctl("finish", m.direction, s.url)
+        s.run("FLUSHALL")
+        feed()
 
 
 def large_keys():

@@ -21,6 +21,7 @@ struct verifier {
     bool has_field_deadlines; /* the source can tell them */
     bool is_cut_over;         /* migration_verify_cut_over() with --from */
     bool is_of_changes;       /* the same with --to */
+    bool is_unfollowed;       /* No migrator keeps up with the writes, so waiting for one is useless. */
     /* A source hides expired keys and fields before it deletes them, which a replica cannot do at all. Until the delete
      * arrives, kvd still has them. So whatever expires by this time may be absent from the source. */
     uint64_t expired_by_ms;

@@ -8,7 +8,6 @@ enum {
     POLL_MS = 50,
     QUIET_MS = 1000, /* without a write in the source, before a cut-over */
     CATCH_UP_MS = 60000,
-    CATCH_UP_BRIEF_MS = 2000,
     HELLO_MS = 3000,     /* within which any Sentinel announces its master */
     HELLO_MS_MAX = 10000 /* for a Sentinel that is known to exist */
 };
@@ -57,8 +56,8 @@ int migration_catch_up(struct migration *m, bool is_strict)
         }
         const struct position *p = &c->positions[i];
         while (code == EXIT_OK && (strcmp(p->id, goal.id) != 0 || p->offset < goal.offset)) {
-            if (kvctl_now_ms() - start_ms > (is_strict ? CATCH_UP_MS : CATCH_UP_BRIEF_MS))
-                return is_strict ? refuse(m, "kvd has not caught up with this source in 60 s") : EXIT_OK;
+            if (kvctl_now_ms() - start_ms > (is_strict ? CATCH_UP_MS : migration_timeout_ms(m)))
+                return is_strict ? refuse(m, "kvd has not caught up with this source in 60 s") : MIGRATION_BEHIND;
             code = migration_advance(m);
         }
     }

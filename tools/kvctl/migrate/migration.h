@@ -108,10 +108,12 @@ enum {
     MIGRATION_TAKEN = -4,       /* somebody else has changed the checkpoint */
     MIGRATION_DIVERGED = -5,    /* A failover has discarded writes that kvd has. */
     MIGRATION_CHANGED = -6,     /* A key has changed while it was read in pieces. */
-    /* These belong to outbound.h. */
-    MIGRATION_DISCONNECTED = -7,
-    MIGRATION_EXPIRED = -8,
-    MIGRATION_CAUGHT_UP = -9
+    MIGRATION_UNFOLLOWED = -7,  /* No migrator is running. */
+    MIGRATION_BEHIND = -8,      /* The migrator has not caught up within the timeout. */
+    /* Only the way back (outbound.h) has these. */
+    MIGRATION_DISCONNECTED = -9, /* Redis has failed in a way that may pass. */
+    MIGRATION_EXPIRED = -10,     /* kvd can no longer continue from the checkpoint. */
+    MIGRATION_CAUGHT_UP = -11    /* The feed has no further event. */
 };
 extern volatile sig_atomic_t migration_must_stop;
 
@@ -233,6 +235,6 @@ int migration_go_without(struct migration *m, const struct connection *c);
 /* Lets a moment pass: applies writes as the owner, or else reads the checkpoint again. */
 int migration_advance(struct migration *m);
 int migration_layout_check(const struct migration *m);
-/* Waits until kvd has what the source has now. Without `is_strict`, it gives up silently and soon. */
+/* Waits until kvd has what the source has now. Without `is_strict`, it returns MIGRATION_BEHIND after the timeout. */
 int migration_catch_up(struct migration *m, bool is_strict);
 #endif

@@ -326,20 +326,20 @@ static int checkpoints_read(struct outbound *o)
     return EXIT_OK;
 }
 
-int outbound_catch_up(struct outbound_database *db)
+int outbound_catch_up(struct outbound *o, uint32_t number)
 {
-    struct outbound_database *home = db != NULL ? &db->o->databases[0] : NULL;
-    if (db == NULL || db->owner % 2 == 0 || !home->is_running) return EXIT_OK;
+    struct outbound_database *home = &o->databases[0], *db = outbound_database_of(o, number);
+    if (!home->is_running || owner_is_finish(home->owner)) return MIGRATION_UNFOLLOWED;
+    if (db == NULL || db->owner == 0) return EXIT_OK;
     const struct kv_slice args[] = {kv_str(CHECKPOINT_KEY), kv_str("asked"), kv_str("1")};
     transaction_command(&db->batch, KV_OP_HINCRBY, args, 3);
     int code = outbound_commit(db, NULL);
-    uint64_t goal = db->asked + 1, end_ms = kvctl_now_ms() + migration_timeout_ms(db->o->m);
+    uint64_t goal = db->asked + 1, end_ms = kvctl_now_ms() + migration_timeout_ms(o->m);
     while (code == EXIT_OK && db->served < goal && kvctl_now_ms() < end_ms) {
         (void)poll(NULL, 0, ROUND_MS / 4);
         code = migration_must_stop ? MIGRATION_INTERRUPTED : outbound_checkpoint_read(db);
     }
-    home->is_running = db->served >= goal; /* A migrator that was killed is waited for only once. */
-    return code;
+    return code == EXIT_OK && db->served < goal ? MIGRATION_BEHIND : code;
 }
 
 static int verified_mark(struct outbound_database *db)

@@ -100,5 +100,6 @@ int outbound_verify(struct migration *m, const struct args *a);
 int outbound_finish(struct migration *m, const struct args *a);
 int outbound_abandon(struct migration *m); /* `finish --force`, when kvd does not answer */
 struct outbound_database *outbound_database_of(struct outbound *o, uint32_t number); /* NULL: it is left out */
-int outbound_catch_up(struct outbound_database *db); /* waits a while for a running migrator */
+/* Waits until the migrator has copied a database's changes so far. See MIGRATION_UNFOLLOWED and MIGRATION_BEHIND. */
+int outbound_catch_up(struct outbound *o, uint32_t number);
 #endif

@@ -9,7 +9,10 @@
 #include "tools/kvctl/migrate/outbound.h"
 #include "tools/kvctl/output.h"
 
-enum { PAGE_KEYS = 256, TRIES = 3, DOUBTS_MAX = 4096 };
+enum { PAGE_KEYS = 256, DOUBTS_MAX = 4096 };
+/* A key is compared up to TRIES times if it is seen to change, and otherwise up to STEADY_TRIES times. A key that comes
+ * and goes, as a queue's does, may look unchanged and differ from its copy in up to a quarter of the tries. */
+enum { TRIES = 3, STEADY_TRIES = 16 };
 /* This margin covers the error in the source's time, and the time that reading a key takes. */
 constexpr uint64_t EXPIRY_MARGIN_MS = 1000;
 
@@ -95,24 +98,32 @@ static void suspect_compare(struct verifier *v, struct suspect *s)
     s->is_settled = s->difference == NULL;
 }
 
-/* Waits a moment for a running migrator. */
+/* Waits until the migrator has copied all writes so far. If none runs, or it is too slow, nothing waits again. */
 static int catch_up(struct verifier *v, uint32_t database)
 {
-    const struct checkpoint *c = &v->m->destinations[0].checkpoint;
-    if (v->m->is_outbound) return outbound_catch_up(outbound_database_of(v->m->outbound, database));
-    return c->phase == PHASE_FOLLOW && c->owner != 0 ? migration_catch_up(v->m, false) : EXIT_OK;
+    struct migration *m = v->m;
+    const struct checkpoint *c = &m->destinations[0].checkpoint;
+    int code = MIGRATION_UNFOLLOWED;
+    if (v->is_unfollowed) return EXIT_OK;
+    if (m->is_outbound) code = outbound_catch_up(m->outbound, database);
+    else if (c->phase == PHASE_FOLLOW && c->owner != 0) code = migration_catch_up(m, false);
+    if (code == MIGRATION_BEHIND)
+        kvctl_say(m->k, "the migrator is slow or was killed, so the writes that it lacks count as differences");
+    v->is_unfollowed = code == MIGRATION_UNFOLLOWED || code == MIGRATION_BEHIND;
+    return v->is_unfollowed ? EXIT_OK : code;
 }
 
 static void doubts_settle(struct verifier *v)
 {
     struct suspect *doubts = (void *)v->doubts.data;
     size_t count = v->code == EXIT_OK ? v->doubts.size / sizeof *doubts : 0, open = count;
-    for (uint32_t try = 1; try < TRIES && open > 0 && v->code == EXIT_OK; try++) {
+    for (uint32_t try = 1; open > 0 && v->code == EXIT_OK; try++) {
         v->code = catch_up(v, v->database);
         open = 0;
-        for (size_t i = 0; i < count; i++) {
-            suspect_compare(v, &doubts[i]);
-            open += !doubts[i].is_settled;
+        for (struct suspect *s = doubts; s < doubts + count; s++) {
+            if (try >= (s->has_changed || v->is_unfollowed ? TRIES : STEADY_TRIES)) continue;
+            suspect_compare(v, s);
+            open += !s->is_settled;
         }
     }
     for (size_t i = 0; i < count && v->code == EXIT_OK; i++)
@@ -312,7 +323,7 @@ static int summary_print(const struct verifier *v)
     }
     int code = kvctl_print(v->m->k, &line);
     kv_buf_free(&line);
-    return code == EXIT_OK && v->different + v->changing + v->different_libraries > 0 ? EXIT_CONDITION : code;
+    return code == EXIT_OK && v->different + v->different_libraries > 0 ? EXIT_CONDITION : code;
 }
 
 static int cut_over_judge(const struct verifier *v)
