@@ -260,6 +260,8 @@ def lost_positions():
     feed()
     kvd("MSET", "gone", 1, "kept", 2)
     Back(s.url).follows().stop()
+    kvctl("keyspace", "create", "inward")
+    ctl("--from", s.url, "--keyspace", "inward", code=4, says="checkpoints of an unfinished migration")
     feed(retention="off")
     until("the feed is off", lambda: subprocess.run(CTL + ["watch", "--no-wait"], capture_output=True).returncode)
     kvd("DEL", "gone")

@@ -89,6 +89,7 @@ static int pass_run(struct snapshot *s, enum loader_mode mode)
                                 .source = s->link->connection.name,
                                 .mode = mode,
                                 .ignores_eviction = mode == LOADER_CHECK,
+                                .has_checkpoint = true,
                                 .fill = fill,
                                 .aux = aux,
                                 .tick = tick,

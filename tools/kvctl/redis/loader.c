@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "client/base/text.h"
+#include "client/wire/migration.h"
 #include "client/wire/resp.h"
 #include "storage/format/backup_record.h"
 #include "tools/kvctl/keyspace/budget.h"
@@ -214,6 +215,8 @@ static void key_begin(struct run *run, const struct rdb_item *key)
     if (run->is_dropped || key->type == RDB_OTHER) return;
     if (key->name.size > KV_USER_KEY_BYTES_MAX || is_listed_as_oversized(run))
         key_drop(run, OBSTACLE_oversized, kv_str(""));
+    else if (l->has_checkpoint && kv_slice_eq(key->name, kv_str(CHECKPOINT_KEY)))
+        key_drop(run, OBSTACLE_checkpoints, kv_str(""));
     else if (key->type != RDB_STRING && run->limits.is_ap) key_drop(run, OBSTACLE_ap_collections, kv_str(""));
     else if (key->type != RDB_STRING && run->limits.eviction != KV_EVICTION_NONE) key_refuse_eviction(run);
     else if (key->type != RDB_STRING) piece_begin(&run->piece, key->name, key->type);

@@ -23,6 +23,7 @@
     X(functions, "function libraries that it refuses", "are left out")                                                 \
     X(oversized, "keys with a name, value or element over the size limit", "are left out")                             \
     X(databases, "keys of databases that have no keyspace (see --db)", "are left out")                                 \
+    X(checkpoints, "checkpoints of an unfinished migration into this server", "are left out")                          \
     X(ap_collections, "collections for an AP keyspace", "are left out")
 
 enum loader_obstacle {
@@ -45,6 +46,7 @@ struct loader {
     const char *source; /* for messages */
     enum loader_mode mode;
     bool ignores_eviction; /* The caller turns eviction off before it stores anything. */
+    bool has_checkpoint;   /* The caller keeps its own value under CHECKPOINT_KEY. */
     uint32_t window;      /* open requests; 0: the most */
     uint64_t keys_before; /* pass over so many keys: the keys_done of an earlier run */
     /* As in struct rdb_reader. It explains its own errors. */
