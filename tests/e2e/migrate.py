@@ -947,7 +947,7 @@ def check():
     ctl("check", "--from", f"redis://127.0.0.1:{PORT + 5}/orders", code=4, says="kvctl sentinel set orders")
     limited = ctl("check", "--from", s.url.replace("//", "//min:s3cr@"), code=4, says="MOVE")
     assert {line.split()[1] for line in limited.splitlines() if line.startswith("unchecked")} == {
-        "notifications", "users", "master-names", "keys"}, limited
+        "eviction", "notifications", "users", "master-names", "keys"}, limited
     s.run("ACL SETUSER default -pubsub")  # so that the test does not wait for the Sentinel again
     ctl("--from", s.url, code=4, says="problem: commands: MOVE")
 
@@ -964,7 +964,16 @@ def cache():
         rows = map(json.loads, ctl("check", "--from", s.url, "-o", "json", *options).splitlines())
         return [row["text"] for row in rows if row["level"] == "run"]
 
+    idle = caller(s.port, 3)
+    idle("PING")
+    s.run("SET shared 1")
+    kvd("MSET", "shared", 1, "order", 1)
+    assert "run        eviction       kvctl keyspace alter default" not in ctl(
+        "check", "--from", s.url, code=4, says="keyspace default has keys that this server lacks")
+    kvd("DEL", "order")
     plan = steps()
+    assert all(f"kvctl keyspace alter {name} --max-bytes 104857600 --eviction lru" in plan for name in ("default", "db3"))
+    kvd("DEL", "shared")
     assert "kvctl keyspace alter db5 --max-bytes 104857600 --eviction lru" in plan and policy() == b"noeviction", plan
     assert steps("--apply") == plan and steps() == []
     assert policy() == b"allkeys-lru" and kvd("CONFIG", "GET", "notify-keyspace-events")[1] == b"xE"
@@ -973,7 +982,7 @@ def cache():
     assert policy() == b"noeviction" and steps("--apply") == []
     ctl("finish", "--from", s.url, says="db5 has its budget again")
     assert policy() == b"allkeys-lru" and steps() == [] and caller(PORT, 5)("LLEN", "pages") == 1
-    for name in ("default", "db5"):
+    for name in ("default", "db3", "db5"):
         kvctl("keyspace", "alter", name, "--max-bytes", "none")
     kvd("CONFIG", "SET", "notify-keyspace-events", "")
 

@@ -5,9 +5,7 @@
 #include <stdlib.h>
 
 #include "client/base/text.h"
-#include "client/wire/eviction.h"
 #include "server/pubsub/notify_letters.h"
-#include "tools/kvctl/migrate/eviction.h"
 #include "tools/kvctl/output.h"
 #include "tools/kvctl/redis/loader.h"
 
@@ -142,58 +140,6 @@ static void modules_check(struct check *c)
     }
 }
 
-/* Redis has one maxmemory for all databases, and kvd a budget for each keyspace. So each gets the whole amount. */
-static void budget_plan(struct check *c, uint32_t number, uint64_t bytes, enum kv_eviction policy)
-{
-    struct databases *d = &c->m->databases;
-    struct database_limits limits = {};
-    char name[KV_NAME_BYTES_MAX + 1];
-    if (c->code != EXIT_OK || databases_is_left_out(d, number) || !databases_name(d, number, name)) return;
-    c->code = databases_limits(d, number, &limits);
-    if (c->code != EXIT_OK || (limits.budget_bytes == bytes && limits.eviction == policy)) return;
-    if (limits.exists && eviction_must_wait(c->m->k, name)) {
-        check_report(c, CHECK_NOTE, "eviction",
-                     "keyspace %s cannot evict during its migration; next: check again after "
-                     "migrate finish, which restores a budget that it had before",
-                     name);
-        return;
-    }
-    if (!limits.exists && c->set_aside == NULL) check_step(c, "keyspace", "kvctl keyspace create %s", name);
-    check_step(c, "eviction", "kvctl keyspace alter %s --max-bytes %" PRIu64 " --eviction %s", name, bytes,
-               kv_eviction_text(policy));
-}
-
-static void eviction_check(struct check *c)
-{
-    struct kv_slice info;
-    uint64_t bytes = 0, numbers = 0;
-    enum kv_eviction policy;
-    if (!check_ask(c, "eviction", "INFO memory", &info)) return;
-    struct kv_slice name = source_info_field(info, "maxmemory_policy");
-    if (!kv_parse_u64(source_info_field(info, "maxmemory"), &bytes) || bytes == 0) return;
-    check_report(c, CHECK_NOTE, "eviction",
-                 "Redis's replication backlog counts towards maxmemory; if you enlarge it, first raise maxmemory by "
-                 "as much, or Redis evicts keys or refuses writes");
-    if (!kv_eviction_parse(name, &policy)) {
-        output_name(&c->text, name);
-        policy = check_strip(&name, "allkeys-") ? KV_EVICTION_LRU : KV_EVICTION_VOLATILE_LRU;
-        check_report(c, CHECK_NOTE, "eviction", " is no policy of kvd; %s chooses among the same keys",
-                     kv_eviction_text(policy));
-    }
-    if (policy == KV_EVICTION_NONE) return; /* kvd keeps its keys on disk, so it needs no such limit */
-    bytes *= c->m->source.shard_count;
-    if (bytes < KV_BUDGET_BYTES_MIN) bytes = KV_BUDGET_BYTES_MIN;
-    if (!check_ask(c, "eviction", "INFO keyspace", &info)) return;
-    for (uint32_t i = 0; i <= KV_DATABASE_MAX; i++) {
-        char field[8];
-        (void)snprintf(field, sizeof field, "db%u", i);
-        if (source_info_field(info, field).size > 0 && i != c->m->databases.only) numbers |= 1U << i;
-    }
-    budget_plan(c, c->m->databases.only, bytes, policy);
-    for (uint32_t i = 0; i <= KV_DATABASE_MAX; i++)
-        if ((numbers >> i & 1) != 0) budget_plan(c, i, bytes, policy);
-}
-
 static void notifications_check(struct check *c)
 {
     struct kv_slice reply;
@@ -233,7 +179,7 @@ static void settings_check(struct check *c)
         c->code = migration_source_failed(c->m, &c->connection);
     if (c->code != EXIT_OK) return;
     modules_check(c);
-    eviction_check(c);
+    check_budgets(c);
     notifications_check(c);
     check_functions(c);
     check_users(c);

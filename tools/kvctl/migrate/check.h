@@ -52,6 +52,7 @@ bool check_strip(struct kv_slice *text, const char *prefix); /* false: it has an
 /* Appends a word of a shell command. False: it has bytes that are unsafe to print, and nothing was appended. */
 bool check_quote(struct check *c, struct kv_slice word);
 
+void check_budgets(struct check *c);
 void check_commands(struct check *c); /* of all shards */
 void check_functions(struct check *c);
 void check_users(struct check *c);
