@@ -121,9 +121,9 @@ class Feed:
 
     def check(self):
         def agrees(copy, row):
-            """The event of a string over 16 KiB may lack the value."""
+            """The event of a string over 16,320 bytes may lack the value."""
             size = row and len(row[2].encode() if row[2] else base64.b64decode(row[3] or ""))
-            return copy == row or (size and size > 16384 and copy == row[:2] + [None, None])
+            return copy == row or (size and size > 16320 and copy == row[:2] + [None, None])
 
         def difference():
             with self.lock:

@@ -5,7 +5,11 @@
 #include "client/base/text.h"
 #include "client/kv_client.h"
 #include "client/kv_watch.h"
+#include "client/wire/resp.h"
 #include "client/wire/txn.h"
+#include "server/commands/entry_rules.h"
+#include "server/commands/types/pieces.h"
+#include "server/core/limits.h"
 #include "tests/sim/workloads/txn_locks.h"
 #include "tests/sim/workloads/workload_plugin.h"
 
@@ -14,8 +18,10 @@
  * (1) No gap and no repeat: each put of a key is one more than the last, and only a key that exists is deleted.
  * (2) The versions of a key rise.
  * (3) A consumer that has caught up has seen every increment acknowledged before it asked.
- * (4) At the end it has seen no more increments than may have happened, and replaying them gives the stored values. */
-enum { KEYS = 8, WRITERS = 3, CONSUMERS = 3, ACTORS = WRITERS + CONSUMERS };
+ * (4) At the end it has seen no more increments than may have happened, and replaying them gives the stored values.
+ * (5) Some counters count by their length, and so grow into pieces. Only then may an event lack the value, and from
+ *     ENTRY_BRIEF_EVENTS on it must. */
+enum { KEYS = 8, FIRST_LONG_KEY = 6, STEP_BYTES_MAX = 6000, WRITERS = 3, CONSUMERS = 3, ACTORS = WRITERS + CONSUMERS };
 static const char *const names[KEYS] = {"a", "b", "c", "d", "e", "f", "g", "h"};
 
 struct counter { /* as a consumer has replayed it */
@@ -44,6 +50,9 @@ struct run {
     uint32_t keyspace;
     struct actor actors[ACTORS];
     struct kv_slice keys[KEYS];
+    struct kv_slice step; /* An increment appends this to a key from FIRST_LONG_KEY on. */
+    char step_bytes[STEP_BYTES_MAX];
+    uint32_t first_piece_bytes;
     int64_t acknowledged[KEYS], uncertain[KEYS];
     uint32_t cursors; /* consumers that have one: writing begins when all do */
     bool is_stopped;
@@ -57,6 +66,18 @@ static void pause_actor(struct actor *a, uint64_t ms_max)
 
 /* ---- consumers ---- */
 
+/* Returns the count of a put to a long key, whose last count was `before`. Pieces regain their default size in the
+ * middle of a run, so a string between the two sizes may have either form. */
+static int64_t long_count(const struct run *run, const struct kv_event *e, int64_t before)
+{
+    size_t size = (size_t)(before + 1) * run->step.size;
+    bool must_be_brief =
+        pieces_are_due(size) && run->kind == KV_KEY_HASH && workload_first_level(run->x) >= ENTRY_BRIEF_EVENTS;
+    if (e->has_value ? must_be_brief : size <= run->first_piece_bytes)
+        workload_fail(run->x, "the event of a string of %zu bytes %s the value", size, e->has_value ? "has" : "lacks");
+    return e->has_value ? (int64_t)(e->value.size / run->step.size) : before + 1;
+}
+
 static void replay(struct actor *a, const struct kv_event *e)
 {
     struct workload_context *x = a->run->x;
@@ -67,8 +88,9 @@ static void replay(struct actor *a, const struct kv_event *e)
     }
     struct counter *c = &a->counters[key];
     int64_t value = 0;
-    bool follows = e->type == KV_EVENT_PUT ? kv_parse_i64(e->value, &value) && value == c->value + 1
-                                           : e->type == KV_EVENT_DELETE && c->value > 0;
+    if (e->type == KV_EVENT_PUT && key >= FIRST_LONG_KEY) value = long_count(a->run, e, c->value);
+    else if (e->type == KV_EVENT_PUT) (void)kv_parse_i64(e->value, &value);
+    bool follows = e->type == KV_EVENT_PUT ? value == c->value + 1 : e->type == KV_EVENT_DELETE && c->value > 0;
     if (!follows)
         workload_fail(x, "key %s: %s %" PRId64 " follows %" PRId64, names[key], kv_event_type_text(e->type), value,
                       c->value);
@@ -128,18 +150,26 @@ static void plan_watch(struct actor *a)
 
 /* ---- writers ---- */
 
+static struct kv_txn_command increment_of(const struct run *run, uint32_t key, struct kv_slice args[2])
+{
+    args[0] = run->keys[key];
+    args[1] = run->step;
+    if (key >= FIRST_LONG_KEY) return (struct kv_txn_command){KV_OP_APPEND, args, 2};
+    return (struct kv_txn_command){KV_OP_INCR, args, 1};
+}
+
 static void plan_write(struct actor *a)
 {
     struct run *run = a->run;
     a->touched[0] = (uint32_t)workload_below(run->x, KEYS);
     a->touched[1] = (a->touched[0] + 1 + (uint32_t)workload_below(run->x, KEYS - 1)) % KEYS;
-    a->args[0] = run->keys[a->touched[0]];
+    struct kv_txn_command commands[] = {increment_of(run, a->touched[0], a->args),
+                                        increment_of(run, a->touched[1], a->args + 2)};
     uint64_t drawn = workload_below(run->x, 10);
     a->touched_count = drawn == 0 ? 0 : 1 + (drawn < 3);
-    a->call = (struct kv_call){.op = a->touched_count == 0 ? KV_OP_DEL : KV_OP_INCR, .arg_count = 1};
+    a->call = (struct kv_call){.op = commands[0].op, .arg_count = commands[0].arg_count};
+    if (a->touched_count == 0) a->call = (struct kv_call){.op = KV_OP_DEL, .arg_count = 1};
     if (a->touched_count < 2) return;
-    struct kv_txn_command commands[] = {{KV_OP_INCR, &run->keys[a->touched[0]], 1},
-                                        {KV_OP_INCR, &run->keys[a->touched[1]], 1}};
     struct kv_txn_body body = {.commands = commands, .command_count = 2};
     kv_txn_encode(&body, &a->bytes);
     a->args[0] = kv_txn_first_key(&body);
@@ -153,8 +183,13 @@ static void call_done(struct kv_call *call)
     struct run *run = a->run;
     a->is_busy = false;
     if (a->is_consumer) consumed(a, &call->result);
+    struct kv_slice replies = call->result.value;
+    struct resp_value reply;
+    if (call->op == KV_OP_TXN) (void)resp_next(&replies, SIZE_MAX, &reply);
     for (uint32_t i = 0; i < a->touched_count; i++) {
-        if (call->result.err == KV_OK) run->acknowledged[a->touched[i]]++;
+        /* A transaction goes on after an append that exceeds limit.value. */
+        bool is_refused = resp_next(&replies, SIZE_MAX, &reply) == KV_OK && reply.type == RESP_ERROR;
+        if (call->result.err == KV_OK) run->acknowledged[a->touched[i]] += !is_refused;
         else if (call->result.applied != KV_APPLIED_NO) run->uncertain[a->touched[i]]++;
     }
     bool lags = a == &run->actors[ACTORS - 1] && !run->is_stopped; /* so that it meets segments closed long ago */
@@ -208,6 +243,10 @@ static void *feed_start(struct workload_context *x)
     assert(run != NULL);
     run->x = x;
     run->kind = workload_below(x, 2) == 0 ? KV_KEY_RANGE : KV_KEY_HASH;
+    uint32_t piece_bytes = server_limits.string_piece_bytes;
+    run->first_piece_bytes = piece_bytes;
+    memset(run->step_bytes, 'x', sizeof run->step_bytes);
+    run->step = kv_slice(run->step_bytes, piece_bytes < STEP_BYTES_MAX ? piece_bytes : STEP_BYTES_MAX);
     for (uint32_t i = 0; i < KEYS; i++) run->keys[i] = kv_str(names[i]);
     for (uint32_t i = 0; i < ACTORS; i++) {
         run->actors[i] = (struct actor){.run = run, .is_consumer = i >= WRITERS, .next.fire = actor_next};
@@ -244,10 +283,13 @@ static void feed_check(void *state)
     struct run *run = state;
     for (uint32_t i = WRITERS; i < ACTORS && run->cursors == CONSUMERS; i++)
         for (uint32_t key = 0; key < KEYS; key++) {
-            char text[21] = "";
+            struct kv_buf text = {};
             int64_t value = run->actors[i].counters[key].value;
-            (void)kv_format_i64(value, text);
-            workload_check_replicas(run->x, run->keyspace, names[key], value == 0 ? NULL : text);
+            if (key < FIRST_LONG_KEY) kv_buf_printf(&text, "%" PRId64, value);
+            for (int64_t n = 0; key >= FIRST_LONG_KEY && n < value; n++) kv_buf_append_slice(&text, run->step);
+            kv_buf_append_u8(&text, '\0');
+            workload_check_replicas(run->x, run->keyspace, names[key], value == 0 ? NULL : (const char *)text.data);
+            kv_buf_free(&text);
         }
 }
 
