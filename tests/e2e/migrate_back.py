@@ -303,6 +303,8 @@ def restores():
     s, backup = Server(), f"{TMP}/backup-{time.time_ns()}"
     kvd("MSET", "kept", 1, "deleted", 2)
     kvd("HSET", "hash", "field", "old")
+    for command in ("INCR", "DEL"):  # The migrator keeps asking whether this database, which has no feed, has keys.
+        caller(PORT, 2)(command, "n")
     kvctl("backup", "create", backup)
     feed()
     kvd("DEL", "deleted")
@@ -322,6 +324,8 @@ def restores():
     restore()
     arrives(m, b"old")
     kvctl("backup", "undo")
+    arrives(m, b"new")
+    s.call("CLIENT", "KILL", "TYPE", "normal")  # It then looks at all databases again.
     arrives(m, b"new").stop()
     first_copy_break(s)
     restore()

@@ -110,11 +110,6 @@ static int libraries_copy(struct outbound *o)
     return code;
 }
 
-static int row_notice(struct migration *, struct destination *, const struct kv_row *, void *)
-{
-    return MIGRATION_REFUSED;
-}
-
 /* Decides whether a database is copied, and changes nothing. An empty keyspace needs no feed until it gets a key. */
 static int database_inspect(struct outbound_database *db)
 {
@@ -133,9 +128,10 @@ static int database_inspect(struct outbound_database *db)
         return refuse(o, "a migration into kvd is not finished; next: kvctl migrate finish --from");
     db->is_wanted = d->kv != NULL && (db == o->databases || db->owner != 0 || (d->has_feed && !is_lacking));
     if (d->kv != NULL && !db->is_wanted) {
-        code = destination_scan(o->m, db->keyspace, row_notice, NULL);
-        if (code != EXIT_OK && code != MIGRATION_REFUSED) return code;
-        db->is_wanted = code == MIGRATION_REFUSED;
+        struct kv_result r;
+        if (destination_call(o->m, db->keyspace, &(struct kv_txn_command){.op = KV_OP_DBSIZE}, &r) != KV_OK)
+            return kvctl_fail(o->m->k, &r);
+        db->is_wanted = reply_take(&r.value).number > 0;
     }
     if (db->is_wanted && is_lacking)
         kvctl_say(o->m->k, "Redis has no database %u; next: raise its setting databases", db->number);
