@@ -1,4 +1,10 @@
-"""The Celery counterpart of moving_bullmq.js, with the same arguments and files like its own."""
+"""The Celery counterpart of moving_bullmq.js. It writes the files celery.acknowledged and celery.ran.
+usage: moving_celery.py PORT work|drain|add
+
+`work` adds and runs tasks until the file `enough` appears, and `drain` only runs them. `add` only adds 20 tasks.
+
+Celery takes a task with BRPOP, and records it as unacknowledged afterwards. A worker that stops in between loses the
+task, also with Redis. So the worker stops only when no task waits, and no task is added until its process has ended."""
 import itertools
 import os
 import signal
@@ -9,7 +15,7 @@ import time
 from celery import Celery
 from kombu.exceptions import OperationalError
 
-PORT, DRAINS = sys.argv[1], len(sys.argv) > 2
+PORT, MODE = sys.argv[1:]
 app = Celery('moving', broker=f'redis://127.0.0.1:{PORT}')
 app.conf.task_acks_late = True
 numbers = itertools.count()
@@ -28,8 +34,8 @@ def run(name):
 def add():
     number = next(numbers)
     try:
-        run.apply_async([f'{PORT}-{number}'], countdown=0.5 if number % 5 == 0 else None)
-        note('celery.acknowledged', f'{PORT}-{number}')
+        run.apply_async([f'{PORT}-{MODE}-{number}'], countdown=0.5 if number % 5 == 0 else None)
+        note('celery.acknowledged', f'{PORT}-{MODE}-{number}')
     except OperationalError as error:
         print(error)
 
@@ -41,18 +47,18 @@ def waiting():
 
 
 def produce():
-    """A worker that stops in the middle of a BRPOP can drop the task that it receives, so it stops only when idle."""
     end = time.time() + 400
     while (not os.path.exists('enough') or waiting()) and time.time() < end:
-        if not DRAINS and not os.path.exists('enough') and waiting() < 30:
+        if MODE == 'work' and not os.path.exists('enough') and waiting() < 30:
             add()
         time.sleep(0.05)
     os.kill(os.getpid(), signal.SIGTERM)
+    time.sleep(400)  # Without a second thread, Celery's signal handler raises an exception wherever the worker is.
 
 
-threading.Thread(target=produce, daemon=True).start()
-try:
-    app.Worker(pool='solo', without_mingle=True, without_gossip=True, quiet=True).start()
-finally:
-    for _ in range(0 if DRAINS else 20):
+if MODE == 'add':
+    for _ in range(20):
         add()
+else:
+    threading.Thread(target=produce, daemon=True).start()
+    app.Worker(pool='solo', without_mingle=True, without_gossip=True, quiet=True).start()

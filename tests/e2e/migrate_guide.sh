@@ -36,17 +36,13 @@ migrator_start() { # HEADING LOG
     started="$started $migrator"
     until_ok 90 grep -qs following "$T/$2" || die "the migrator does not follow: $(cat "$T/$2")"
 }
-verify() { # HEADING; keys that the queues keep changing are no fault
-    line=$(guide "$1" verify)
-    eval "$line" >"$T/verified"
-    grep -q ': 0 differ' "$T/verified" || die "the sides differ: $(cat "$T/verified")"
-}
 
 queues_start() { # PORT [drain]
     rm -f "$T/enough"
+    queues_port=$1
     (cd "$T" && exec node "$apps/moving_bullmq.js" "$@" >>bullmq.log 2>&1) &
     queues=$!
-    (cd "$T" && exec /usr/bin/python3 -B "$apps/moving_celery.py" "$@" >>celery.log 2>&1) &
+    (cd "$T" && exec /usr/bin/python3 -B "$apps/moving_celery.py" "$1" "${2:-work}" >>celery.log 2>&1) &
     queues="$queues $!"
     started="$started $queues"
 }
@@ -54,6 +50,7 @@ queues_stop() {
     : >"$T/enough"
     for queue in $queues; do wait "$queue" || die "a queue fails"; done
 }
+has_no_worker() { redis-cli -p "$queues_port" info clients | grep -q '^blocked_clients:0'; }
 has_run() { [ "$(wc -l <"$T/$1.ran")" -ge "$2" ]; } # LIBRARY COUNT
 queues_go_on() {
     for library in bullmq celery; do
@@ -70,8 +67,10 @@ move() { # FOLLOWING_HEADING LOG FINISHING_HEADING
         migrator_start "$1" "$2"
         cluster kill 2 >/dev/null && queues_go_on && cluster start 2 >/dev/null || die "node 2"
     fi
-    verify "$3"
+    follow "$3" verify
     queues_stop
+    until_ok 30 has_no_worker || die "a worker that has ended still waits for a job"
+    (cd "$T" && /usr/bin/python3 -B "$apps/moving_celery.py" "$queues_port" add) || die "Celery adds no jobs"
     [ "$(waiting bullmq)" -ge 20 ] && [ "$(waiting celery)" -ge 20 ] || die "no jobs wait during the move"
     follow "$3" finish
     wait $migrator || die "the migrator does not stop cleanly: $(cat "$T/$2")"
