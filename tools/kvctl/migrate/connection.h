@@ -14,6 +14,11 @@ struct endpoint {
     uint16_t port;
 };
 
+static inline bool endpoint_eq(const struct endpoint *a, const struct endpoint *b)
+{
+    return a->port == b->port && strcmp(a->host, b->host) == 0;
+}
+
 struct credentials {
     char master[CONNECTION_SECRET_BYTES]; /* If it is not empty, the URL names a Sentinel and this master. */
     char user[CONNECTION_SECRET_BYTES], password[CONNECTION_SECRET_BYTES];

@@ -237,10 +237,7 @@ int migration_copy(struct migration *m)
     bool must_be_empty = m->destinations[0].checkpoint.phase == PHASE_NONE;
     uint32_t count = m->source.shard_count;
     struct snapshot *snapshots = calloc(count, sizeof *snapshots);
-    if (snapshots == NULL) {
-        kvctl_say(m->k, "out of memory");
-        return EXIT_INTERNAL;
-    }
+    if (snapshots == NULL) return migration_out_of_memory(m);
     struct library_names own = {};
     int code = must_be_empty ? emptiness_check(m) : EXIT_OK;
     if (code == EXIT_OK && !source_is_settled(&m->source, true)) code = migration_source_failed(m, &m->source.failed);

@@ -21,6 +21,12 @@ int migration_out_of_memory(const struct migration *m)
     return EXIT_INTERNAL;
 }
 
+int migration_stop(const struct migration *m, const char *why)
+{
+    kvctl_say(m->k, "%s", why);
+    return EXIT_CONDITION;
+}
+
 int migration_refused(struct migration *m, struct kv_slice cause)
 {
     struct kv_buf text = {0};

@@ -12,12 +12,6 @@ enum {
     HELLO_MS_MAX = 10000 /* for a Sentinel that is known to exist */
 };
 
-static int refuse(const struct migration *m, const char *why)
-{
-    kvctl_say(m->k, "%s", why);
-    return EXIT_CONDITION;
-}
-
 int migration_advance(struct migration *m)
 {
     if (m->is_owner) return migration_follow(m);
@@ -29,7 +23,8 @@ int migration_layout_check(const struct migration *m)
 {
     const struct checkpoint *c = &m->destinations[0].checkpoint;
     if (c->layout == source_layout(&m->source) && c->shard_count == m->source.shard_count) return EXIT_OK;
-    return refuse(m, "the source has moved slots since the copy, or is another one; next: kvctl migrate --restart");
+    return migration_stop(
+        m, "the source has moved slots since the copy, or is another one; next: kvctl migrate --restart");
 }
 
 int migration_go_without(struct migration *m, const struct connection *c)
@@ -57,7 +52,8 @@ int migration_catch_up(struct migration *m, bool is_strict)
         const struct position *p = &c->positions[i];
         while (code == EXIT_OK && (strcmp(p->id, goal.id) != 0 || p->offset < goal.offset)) {
             if (kvctl_now_ms() - start_ms > (is_strict ? CATCH_UP_MS : migration_timeout_ms(m)))
-                return is_strict ? refuse(m, "kvd has not caught up with this source in 60 s") : MIGRATION_BEHIND;
+                return is_strict ? migration_stop(m, "kvd has not caught up with this source in 60 s")
+                                 : MIGRATION_BEHIND;
             code = migration_advance(m);
         }
     }
@@ -112,7 +108,8 @@ static int master_confirm(struct migration *m)
 static int quiet_check(struct migration *m, uint64_t updates)
 {
     int code = migration_catch_up(m, true);
-    return code == EXIT_OK && m->destinations[0].checkpoint.updates != updates ? refuse(m, STILL_WRITTEN_TEXT) : code;
+    return code == EXIT_OK && m->destinations[0].checkpoint.updates != updates ? migration_stop(m, STILL_WRITTEN_TEXT)
+                                                                               : code;
 }
 
 int migration_await_all(struct migration *m)

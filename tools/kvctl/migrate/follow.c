@@ -5,6 +5,7 @@
 
 #include "client/base/hash.h"
 #include "tools/kvctl/migrate/migration.h"
+#include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
 
 enum {
@@ -46,7 +47,7 @@ int migration_survey(struct migration *m)
     m->surveyed_ms = kvctl_now_ms();
     struct endpoint before = m->source.shards[0], *now = &m->source.shards[0];
     bool answers = source_discover(&m->source);
-    if (source_has_sentinel(&m->source) && (before.port != now->port || strcmp(before.host, now->host) != 0)) {
+    if (source_has_sentinel(&m->source) && !endpoint_eq(&before, now)) {
         kvctl_say(m->k, "the Sentinels have made %s:%u the master", now->host, now->port);
         link_close(&m->shards[0].link);
         kv_buf_clear(&m->shards[0].input);
@@ -189,9 +190,7 @@ static int lag_show(struct migration *m)
         if (m->skipped > 0) kv_buf_printf(&line, ", %" PRIu64 " skipped", m->skipped);
         kv_buf_append_text(&line, "\n");
     }
-    int code = kvctl_print(m->k, &line);
-    kv_buf_free(&line);
-    return code;
+    return nodes_buf_print(m->k, &line);
 }
 
 int migration_follow(struct migration *m)

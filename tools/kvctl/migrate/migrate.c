@@ -7,6 +7,7 @@
 #include "tools/kvctl/migrate/check.h"
 #include "tools/kvctl/migrate/eviction.h"
 #include "tools/kvctl/migrate/outbound.h"
+#include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
 
 enum {
@@ -20,12 +21,6 @@ static void stop_request(int number)
 {
     (void)number;
     migration_must_stop = 1;
-}
-
-static int refuse(const struct migration *m, const char *why)
-{
-    kvctl_say(m->k, "%s", why);
-    return EXIT_CONDITION;
 }
 
 /* The last transaction of an owner that was killed may still arrive, so one change is no sign of life. An owner that
@@ -73,8 +68,8 @@ static int follow(struct migration *m, const struct args *a)
     bool is_alive = false;
     int code = owner_watch(m, &is_alive);
     if (code != EXIT_OK) return code;
-    if (is_alive) return refuse(m, "another kvctl migrate is running");
-    if (c->phase == PHASE_FINISH) return refuse(m, "the cut-over has begun; next: kvctl migrate finish");
+    if (is_alive) return migration_stop(m, "another kvctl migrate is running");
+    if (c->phase == PHASE_FINISH) return migration_stop(m, "the cut-over has begun; next: kvctl migrate finish");
     bool resumes = c->phase == PHASE_FOLLOW && args_get(a, "restart") == NULL;
     if (resumes) code = eviction_check_migration(m);
     if (code == EXIT_OK && resumes) code = migration_layout_check(m);
@@ -123,7 +118,7 @@ static int seal(struct migration *m, bool is_followed)
     uint64_t updates = home->checkpoint.updates;
     m->is_owner = false;
     while (code == MIGRATION_TAKEN && home->checkpoint.phase == PHASE_FOLLOW) {
-        if (home->checkpoint.updates != updates && !m->has_gone_on) return refuse(m, STILL_WRITTEN_TEXT);
+        if (home->checkpoint.updates != updates && !m->has_gone_on) return migration_stop(m, STILL_WRITTEN_TEXT);
         home->checkpoint.phase = PHASE_FINISH;
         if (!is_followed) home->checkpoint.owner = 0;
         code = destination_commit(m, home, DIVIDE_NEVER);
@@ -140,8 +135,8 @@ static int finish(struct migration *m, const struct args *)
     bool is_followed = false;
     int code = owner_watch(m, &is_followed);
     if (code != EXIT_OK) return code;
-    if (home->checkpoint.phase == PHASE_NONE) return refuse(m, "there is no migration to finish");
-    if (home->checkpoint.phase == PHASE_COPY) return refuse(m, "the copy is not complete; next: kvctl migrate");
+    if (home->checkpoint.phase == PHASE_NONE) return migration_stop(m, "there is no migration to finish");
+    if (home->checkpoint.phase == PHASE_COPY) return migration_stop(m, "the copy is not complete; next: kvctl migrate");
     if (home->checkpoint.phase == PHASE_FOLLOW) {
         code = quiet_await(m, is_followed);
         if (code == EXIT_OK) code = seal(m, is_followed);
@@ -163,9 +158,7 @@ static int finish(struct migration *m, const struct args *)
     } else {
         kv_buf_printf(&line, "finished: %" PRIu64 " keys have their deadlines; clients can use kvd now\n", deadlines);
     }
-    code = kvctl_print(m->k, &line);
-    kv_buf_free(&line);
-    return code;
+    return nodes_buf_print(m->k, &line);
 }
 
 static int verify(struct migration *m, const struct args *a)
@@ -254,8 +247,9 @@ static int run(struct kvctl *k, const struct args *a, int (*work)(struct migrati
         m->destinations[0].checkpoint.owner = 0;
         (void)destination_commit(m, &m->destinations[0], DIVIDE_NEVER);
     }
-    if (code == MIGRATION_INTERRUPTED) code = refuse(m, "interrupted; next: the same command");
-    else if (code < 0) code = refuse(m, "another process has changed the checkpoint " CHECKPOINT_KEY "; stopping");
+    if (code == MIGRATION_INTERRUPTED) code = migration_stop(m, "interrupted; next: the same command");
+    else if (code < 0)
+        code = migration_stop(m, "another process has changed the checkpoint " CHECKPOINT_KEY "; stopping");
     migration_free(m);
     (void)sigaction(SIGINT, &before[0], NULL);
     (void)sigaction(SIGTERM, &before[1], NULL);

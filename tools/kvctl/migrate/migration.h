@@ -156,6 +156,7 @@ int migration_source_failed(const struct migration *m, const struct connection *
 #define SELECTION_NAMED UINT32_MAX
 uint64_t migration_selection(const struct migration *m);
 int migration_out_of_memory(const struct migration *m);
+int migration_stop(const struct migration *m, const char *why);    /* Prints the reason, and returns EXIT_CONDITION. */
 int migration_refused(struct migration *m, struct kv_slice cause); /* notes it, and returns MIGRATION_REFUSED */
 /* Of a command that has failed: MIGRATION_REFUSED if it is at fault, and else the exit code. */
 int migration_judge(struct migration *m, const struct kv_result *r);

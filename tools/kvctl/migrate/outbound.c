@@ -14,12 +14,6 @@ enum { ROUND_MS = 100, SURVEY_MS = 5000, SHOW_MS = 1000, RECONNECT_MS = 500, QUI
 #define FOR_EACH_DATABASE(db, o)                                                                                       \
     for (struct outbound_database *db = (o)->databases; db <= (o)->databases + KV_DATABASE_MAX; db++)
 
-static int refuse(const struct outbound *o, const char *why)
-{
-    kvctl_say(o->m->k, "%s", why);
-    return EXIT_CONDITION;
-}
-
 static void outbound_init(struct outbound *o, struct migration *m, bool is_finisher)
 {
     *o = (struct outbound){.m = m, .owner = (m->owner & INT64_MAX) - is_finisher};
@@ -59,7 +53,8 @@ static int outbound_end(struct outbound *o, int code)
     o->m->outbound = NULL;
     if (code == MIGRATION_DISCONNECTED) kvctl_say(o->m->k, "%s", o->why);
     if (code == MIGRATION_REFUSED) kvctl_say(o->m->k, "Redis refuses a command: %s", o->m->refusal);
-    if (code == MIGRATION_EXPIRED) return refuse(o, "the feed has been turned off; next: kvctl migrate --to");
+    if (code == MIGRATION_EXPIRED)
+        return migration_stop(o->m, "the feed has been turned off; next: kvctl migrate --to");
     return code == MIGRATION_DISCONNECTED ? EXIT_NO_QUORUM : code == MIGRATION_REFUSED ? EXIT_CONDITION : code;
 }
 
@@ -70,13 +65,14 @@ static int server_check(struct outbound *o)
     struct outbound_database *home = &o->databases[0];
     struct kv_slice info, section = kv_str("memory");
     if (o->m->source.is_cluster)
-        return refuse(o,
-                      "--to takes one server, not a Redis Cluster; next: copy to one, and redis-cli --cluster import");
+        return migration_stop(
+            o->m, "--to takes one server, not a Redis Cluster; next: copy to one, and redis-cli --cluster import");
     if (!connection_call(&home->redis, "INFO", &section, 1, &info)) return outbound_failed(home);
     if (word_is(source_info_field(info, "maxmemory"), "0") ||
         word_is(source_info_field(info, "maxmemory_policy"), "noeviction"))
         return EXIT_OK;
-    return refuse(o, "Redis may evict copied keys; next: set its maxmemory-policy to noeviction until the finish");
+    return migration_stop(o->m,
+                          "Redis may evict copied keys; next: set its maxmemory-policy to noeviction until the finish");
 }
 
 static int library_refuse(void *context, const char *difference, struct kv_slice name)
@@ -123,9 +119,9 @@ static int database_inspect(struct outbound_database *db)
     if (o->has_claimed && db->owner != 0 && db->owner != o->owner)
         return owner_is_finish(db->owner) ? MIGRATION_FINISHED : MIGRATION_TAKEN;
     if (db == o->databases && owner_is_finish(db->owner) && !owner_is_finish(o->owner))
-        return refuse(o, "the cut-over has begun; next: kvctl migrate finish --to");
+        return migration_stop(o->m, "the cut-over has begun; next: kvctl migrate finish --to");
     if (d->checkpoint.phase != PHASE_NONE)
-        return refuse(o, "a migration into kvd is not finished; next: kvctl migrate finish --from");
+        return migration_stop(o->m, "a migration into kvd is not finished; next: kvctl migrate finish --from");
     db->is_wanted = d->kv != NULL && (db == o->databases || db->owner != 0 || (d->has_feed && !is_lacking));
     if (d->kv != NULL && !db->is_wanted) {
         struct kv_result r;
@@ -267,8 +263,7 @@ static int follow_step(struct outbound *o)
     int code = EXIT_OK;
     if (home->watch == NULL || start_ms - o->m->surveyed_ms > SURVEY_MS) {
         struct endpoint before = s->shards[0];
-        if (source_has_sentinel(s) && source_discover(s) &&
-            (before.port != s->shards[0].port || strcmp(before.host, s->shards[0].host) != 0)) {
+        if (source_has_sentinel(s) && source_discover(s) && !endpoint_eq(&before, &s->shards[0])) {
             (void)snprintf(o->why, sizeof o->why, "the Sentinels have chosen another master");
             return MIGRATION_DISCONNECTED;
         }
@@ -317,7 +312,8 @@ static int checkpoints_read(struct outbound *o)
         int code = outbound_database_of(o, db->number) == db ? outbound_checkpoint_read(db) : EXIT_OK;
         if (code != EXIT_OK && code != MIGRATION_REFUSED) return code;
         if (db->owner != 0 && (db->cursor.size == 0 || db->scan_cursor.size > 0))
-            return refuse(o, "the copy is not complete; next: kvctl migrate --to, until it prints following");
+            return migration_stop(o->m,
+                                  "the copy is not complete; next: kvctl migrate --to, until it prints following");
     }
     return EXIT_OK;
 }
@@ -423,7 +419,8 @@ static int finish_begin(struct outbound *o, struct migration *m)
 {
     outbound_init(o, m, true);
     int code = checkpoints_read(o);
-    return code == EXIT_OK && o->databases[0].owner == 0 ? refuse(o, "there is no migration to finish") : code;
+    return code == EXIT_OK && o->databases[0].owner == 0 ? migration_stop(o->m, "there is no migration to finish")
+                                                         : code;
 }
 
 /* Lets a migrator claim the copy again after a cut-over that has failed. */

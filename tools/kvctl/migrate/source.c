@@ -45,7 +45,7 @@ static bool range_read(struct connection *c, const struct endpoint *asked, struc
     if (host.size > 0) (void)snprintf(at.host, sizeof at.host, "%.*s", (int)host.size, (const char *)host.data);
     at.port = (uint16_t)port;
     uint32_t i = 0;
-    while (i < map->count && (map->primaries[i].port != at.port || strcmp(map->primaries[i].host, at.host) != 0)) i++;
+    while (i < map->count && !endpoint_eq(&map->primaries[i], &at)) i++;
     if (i == SOURCE_SHARDS_MAX) return connection_fail(c, EXIT_USAGE, "it has over %d primaries", SOURCE_SHARDS_MAX);
     if (i == map->count) map->primaries[map->count++] = at;
     for (int64_t slot = first; slot <= last; slot++) map->owner[slot] = (uint16_t)(i + 1);

@@ -7,6 +7,7 @@
 #include "client/base/text.h"
 #include "tools/kvctl/migrate/fingerprint.h"
 #include "tools/kvctl/migrate/outbound.h"
+#include "tools/kvctl/nodes.h"
 #include "tools/kvctl/output.h"
 
 enum { PAGE_KEYS = 256, DOUBTS_MAX = 4096 };
@@ -81,8 +82,7 @@ static void difference_report(struct verifier *v, const struct suspect *s)
         output_escaped(&line, s->key);
         kv_buf_append_text(&line, "\n");
     }
-    v->code = kvctl_print(v->m->k, &line);
-    kv_buf_free(&line);
+    v->code = nodes_buf_print(v->m->k, &line);
 }
 
 static void suspect_compare(struct verifier *v, struct suspect *s)
@@ -321,8 +321,7 @@ static int summary_print(const struct verifier *v)
             kv_buf_printf(&line, "; %" PRIu64 " function libraries differ", v->different_libraries);
         kv_buf_append_text(&line, "\n");
     }
-    int code = kvctl_print(v->m->k, &line);
-    kv_buf_free(&line);
+    int code = nodes_buf_print(v->m->k, &line);
     return code == EXIT_OK && v->different + v->different_libraries > 0 ? EXIT_CONDITION : code;
 }
 
@@ -347,10 +346,7 @@ static int compare(struct migration *m, bool is_last)
 {
     bool is_cut_over = is_last && !m->is_outbound;
     struct verifier *v = calloc(1, sizeof *v);
-    if (v == NULL) {
-        kvctl_say(m->k, "out of memory");
-        return EXIT_INTERNAL;
-    }
+    if (v == NULL) return migration_out_of_memory(m);
     v->m = m;
     v->is_cut_over = is_cut_over;
     v->is_of_changes = is_last && m->is_outbound;
