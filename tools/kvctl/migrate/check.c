@@ -27,7 +27,7 @@ void check_report(struct check *c, enum check_level level, const char *topic, co
     struct kv_buf line = {};
     c->counts[level]++;
     if (c->mode == CHECK_CONFIRMS && level != CHECK_SETUP) {
-        /* The first pass has printed it. */
+        /* The pass that applied the plan has already printed this finding. */
     } else if (c->mode == CHECK_PREFACE) {
         if (level == CHECK_PROBLEM || !k->quiet) kvctl_say(k, "%s: %s: %s", levels[level], topic, text);
     } else if (k->format == FORMAT_JSON) {
@@ -205,7 +205,7 @@ static void obstacles_report(struct check *c, const struct loader *l)
     }
 }
 
-/* kvd holds longer strings than it sends in one reply. */
+/* Reports a string that kvd can store, but that GET cannot return because of limit.output. */
 static void longest_string_check(struct check *c, const struct loader *l)
 {
     enum { FRAMING_BYTES = 32 };
@@ -277,7 +277,7 @@ static void destination_check(struct check *c)
 static struct check check_run(struct migration *m, enum check_mode mode)
 {
     struct check c = {.m = m, .mode = mode, .output = stdout};
-    FILE *sink = mode == CHECK_APPLIES ? fopen("/dev/null", "we") : NULL; /* for what the steps print */
+    FILE *sink = mode == CHECK_APPLIES ? fopen("/dev/null", "we") : NULL; /* It hides the output of the steps. */
     if (sink != NULL) stdout = sink;
     (void)databases_name(&m->databases, m->databases.only, c.keyspace);
     destination_check(&c);

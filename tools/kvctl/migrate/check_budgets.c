@@ -1,5 +1,5 @@
-/* Gives the keyspaces of a cache their budgets. Redis has one maxmemory for all databases, and kvd has a budget for each
- * keyspace. So each keyspace gets the whole amount. */
+/* Gives the keyspaces of a cache their budgets. Redis has one maxmemory for all databases, and kvd has a budget for
+ * each keyspace. So each keyspace gets the whole amount. */
 #include <inttypes.h>
 
 #include "client/base/text.h"
@@ -9,7 +9,7 @@
 
 static const char topic[] = "eviction";
 
-/* Looks up the first keys of a keyspace in the source. It holds other data than the source's if one is missing there. */
+/* Returns whether the source lacks one of the keyspace's first keys, which shows that the keyspace holds other data. */
 static bool has_other_keys(struct check *c, uint32_t number)
 {
     enum { SAMPLE_KEYS = 1000 };

@@ -58,7 +58,7 @@ void check_master_names(struct check *c)
     connection_close(&c->connection);
     present_add(c, &all);
     uint32_t unset = 0;
-    bool has_dashes = false; /* A name must not pass for an option. */
+    bool has_dashes = false; /* After `--`, kvctl does not read a name such as -a as an option. */
     for (uint32_t i = 0; i < found.count; i++) {
         if (access_is_master_name(found.at[i])) {
             name_add(&all, found.at[i]);

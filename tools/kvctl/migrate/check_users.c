@@ -12,9 +12,9 @@ static const char topic[] = "users";
 
 struct users_plan {
     struct check *c;
-    struct kv_slice lines;  /* of ACL LIST */
-    struct kv_buf disabled; /* a rule " -NAME" for each such command */
-    struct kv_buf users;    /* struct wanted_user, which kvd lacks */
+    struct kv_slice lines;  /* the reply to ACL LIST */
+    struct kv_buf disabled; /* a rule " -NAME" for each command that Redis has disabled or renamed */
+    struct kv_buf users;    /* a struct wanted_user for each user that kvd lacks */
     struct kv_arena memory;
     json_t *write, *admin;
     bool has_own_keyspace, has_passwords;
@@ -27,7 +27,8 @@ static bool has_text(struct kv_slice text, const char *part)
 
 /* ---- disabled commands ---- */
 
-/* ACL CAT lists commands by their original names, and COMMAND INFO knows only their present ones. */
+/* Finds the disabled and renamed commands of one category. ACL CAT lists commands by their original names, whereas
+ * COMMAND INFO knows only their present names. */
 static void disabled_find(struct users_plan *p, const char *question)
 {
     struct check *c = p->c;
@@ -57,7 +58,7 @@ static void disabled_find(struct users_plan *p, const char *question)
 
 /* ---- one user ---- */
 
-/* A rule about a command or category that kvd lacks, such as a module's, has no effect there. */
+/* Returns whether a rule names a command or category that kvd lacks, such as a module's. Such a rule is dropped. */
 static bool is_void(struct kv_slice rule)
 {
     if (check_strip(&rule, "+@") || check_strip(&rule, "-@"))
@@ -65,11 +66,13 @@ static bool is_void(struct kv_slice rule)
     return (check_strip(&rule, "+") || check_strip(&rule, "-")) && acl_command_find(text_split(&rule, '|')) == NULL;
 }
 
-/* Appends the rules for kvd to `all`, and those that are no secret also to `shown`. Selectors come last. */
+/* Translates a user's rules. `all` gets every rule, and `shown` gets all but the digests of passwords. The disabled
+ * commands are forbidden at the end of the user's own rules, and again at the end of each selector. */
 static void rules_translate(const struct users_plan *p, struct kv_slice line, bool keeps_nopass, struct kv_buf *all,
                             struct kv_buf *shown)
 {
-    if (!has_text(line, " &") && !has_text(line, " resetchannels")) kv_buf_append_text(shown, " &*"); /* Redis 6.0 */
+    /* Redis 6.0 has no channel rules, and allows all channels. */
+    if (!has_text(line, " &") && !has_text(line, " resetchannels")) kv_buf_append_text(shown, " &*");
     bool has_selectors = false, is_in_selector = false;
     while (line.size > 0) {
         struct kv_slice rule = text_split(&line, ' ');
@@ -104,7 +107,8 @@ static void user_report(struct check *c, enum check_level level, const char *nam
     check_report(c, level, topic, "%s", "");
 }
 
-/* Returns whether a login without a password stays one. That must not open a cluster that has asked for passwords. */
+/* Returns whether a user that has no password in Redis may log in to kvd without one. Only `default` may, and only if
+ * that does not open a cluster that already requires passwords. */
 static bool stays_anonymous(const struct users_plan *p, const char *name)
 {
     const struct access_table *t = &p->c->access;
@@ -115,7 +119,7 @@ static bool stays_anonymous(const struct users_plan *p, const char *name)
            access_table_find(t, ACCESS_ROW_FILE_CLOSED, NULL, NULL) == NULL;
 }
 
-/* `line` has the user's rules in Redis, and `shown` those for kvd. */
+/* Adds the user to the plan, or reports why not. `line` has its rules in Redis, and `shown` has its rules for kvd. */
 static void user_judge(struct users_plan *p, struct wanted_user *u, struct kv_slice line, struct kv_slice shown,
                        bool is_restricted)
 {
@@ -203,7 +207,7 @@ void check_users(struct check *c)
     if (!check_ask(c, topic, "ACL LIST", &p.lines)) return;
     p.lines = kv_arena_copy(&p.memory, p.lines);
     p.has_passwords = has_text(p.lines, " #");
-    /* The right covers what the server has had, and the rules narrow it. */
+    /* Each user gets a right on all keyspaces that replace this server. Its rules then restrict that right. */
     p.write = json_pack("{s:s}", is_shared ? c->keyspace : ACCESS_ALL, "write");
     p.admin = is_shared ? NULL : json_pack("{s:s}", ACCESS_ALL, "admin");
     p.users.failed = p.lines.data == NULL || p.write == NULL;

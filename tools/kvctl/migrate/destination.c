@@ -84,8 +84,8 @@ bool migration_waits_out(const struct migration *m, const struct kv_result *r)
 
 /* ---- the checkpoint: a list of RESP values ---- */
 
-/* Released versions read only a checkpoint without the last parts, so those are there only during a write in steps, if
- * the migration has brought libraries or lifted budgets, and if Sentinels watch the source. */
+/* An older kvctl refuses a checkpoint that has fields which it does not know. So the optional fields at the end are
+ * written only when they are in use: during a write in steps, for libraries, for lifted budgets and for Sentinels. */
 static bool has_tail(const struct checkpoint *c)
 {
     for (uint32_t i = 0; i <= KV_DATABASE_MAX; i++)

@@ -13,5 +13,5 @@ int eviction_check_migration(struct migration *m);
 /* Refuses to turn eviction on in a keyspace that has an unfinished migration. If the checkpoint cannot be read, the
  * change is allowed, and eviction_check_migration() finds it. */
 int eviction_check_alteration(struct kvctl *k, const char *keyspace);
-bool eviction_must_wait(struct kvctl *k, const char *keyspace); /* the same question, without a message */
+bool eviction_must_wait(struct kvctl *k, const char *keyspace); /* Returns whether a migration writes to it. */
 #endif

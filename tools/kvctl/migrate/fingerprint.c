@@ -66,13 +66,13 @@ static uint64_t score_hash(struct kv_slice text, uint64_t before)
     return kv_hash64(kv_slice(&score, sizeof score), before);
 }
 
-/* Without a checkpoint nothing will restore a suspended deadline, so it differs. */
+/* Returns the deadline that a key of kvd will have after the cut-over. Without a checkpoint it keeps the stored one. */
 uint64_t deadline_meant(const struct verifier *v, uint64_t stored_ms)
 {
     return v->m->destinations[0].checkpoint.phase == PHASE_NONE ? stored_ms : deadline_resume(stored_ms);
 }
 
-/* As both sides can tell it; 0: none. */
+/* Returns a deadline in the form that is compared, or 0 for none. Before Redis 7, only its presence is compared. */
 uint64_t deadline_shown(const struct verifier *v, int64_t ms)
 {
     return ms <= 0 ? 0 : v->is_redis_7 ? deadline_resume(deadline_suspend((uint64_t)ms)) : 1;
@@ -126,7 +126,7 @@ static uint64_t field_deadlines_hash(const struct view *view, struct kv_slice it
     return sum;
 }
 
-/* A sum, since the sides scan in different orders. The deadlines of fields are added to *deadlines. */
+/* Sums the hashes of the members, because the sides scan in different orders. Adds field deadlines to *deadlines. */
 static uint64_t members_hash(const struct view *view, enum kv_op op, uint64_t *deadlines)
 {
     char cursor[ID_BYTES] = "0";
@@ -149,7 +149,7 @@ static uint64_t members_hash(const struct view *view, enum kv_op op, uint64_t *d
     return sum;
 }
 
-/* The next page: a full one if the elements so far are small. */
+/* Returns how many elements to read next, so that the reply has about 1 MiB at most. */
 static int64_t page_size(size_t reply_bytes, int64_t count)
 {
     size_t fitting = (size_t)count * (1 << 20) / (reply_bytes + 1);

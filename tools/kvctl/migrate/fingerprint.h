@@ -17,10 +17,10 @@ struct verifier {
     uint32_t database;
     int code;
     struct connection connections[SOURCE_SHARDS_MAX];
-    bool is_redis_7;          /* or later: it has PEXPIRETIME, and the counters of streams */
-    bool has_field_deadlines; /* the source can tell them */
-    bool is_cut_over;         /* migration_verify_cut_over() with --from */
-    bool is_of_changes;       /* the same with --to */
+    bool is_redis_7;          /* The server has PEXPIRETIME and the counters of streams, as from Redis 7 on. */
+    bool has_field_deadlines; /* The server has HPEXPIRETIME. */
+    bool is_cut_over;         /* `finish --from` is comparing, so only streams and libraries are visited. */
+    bool is_of_changes;       /* `finish --to` is comparing, so only changed keys and libraries are visited. */
     bool is_unfollowed;       /* No migrator keeps up with the writes, so waiting for one is useless. */
     /* A source hides expired keys and fields before it deletes them, which a replica cannot do at all. Until the delete
      * arrives, kvd still has them. So whatever expires by this time may be absent from the source. */

@@ -6,10 +6,10 @@
 
 enum {
     POLL_MS = 50,
-    QUIET_MS = 1000, /* without a write in the source, before a cut-over */
+    QUIET_MS = 1000, /* The source must take no write for this long before a cut-over. */
     CATCH_UP_MS = 60000,
-    HELLO_MS = 3000,     /* within which any Sentinel announces its master */
-    HELLO_MS_MAX = 10000 /* for a Sentinel that is known to exist */
+    HELLO_MS = 3000,     /* The wait for an announcement if the source does not tell whether it has Sentinels. */
+    HELLO_MS_MAX = 10000 /* The wait if Sentinels are known to watch the source. */
 };
 
 int migration_advance(struct migration *m)
@@ -71,9 +71,9 @@ static int64_t sentinels_count(struct source *s)
     return count;
 }
 
-/* A master that its Sentinels have replaced does not know so for many seconds, or until they reach it again. So if
- * Sentinels watch the source, one of them must announce it anew. Any client can publish such a message, so kvctl
- * never connects to an address in it. */
+/* Confirms that the source is still the master. A master that Sentinels have replaced learns of that only when they
+ * reach it again. So if Sentinels watch the source, this waits for a new announcement, which must name the source. Any
+ * client can publish an announcement, so kvctl never connects to the addresses in one. */
 static int master_confirm(struct migration *m)
 {
     const struct checkpoint *c = &m->destinations[0].checkpoint;

@@ -64,8 +64,8 @@ static void loss_report(struct migration *m, struct shard *s)
     s->retry_ms = kvctl_now_ms() + RECONNECT_MS;
 }
 
-/* A deposed master goes on sending pings and messages, which its successor lacks. If no write was among them, the
- * position can go back to where the two have parted. Returns whether the shard has succeeded the position's master. */
+/* After a failover, moves the position back to the offset at which the new master's history diverges. That is safe if
+ * the old master sent only pings and messages from there on. Returns whether the shard has had such a failover. */
 static bool position_rewind(struct migration *m, uint32_t index)
 {
     struct position *p = position_of(m, index);

@@ -1,4 +1,5 @@
-/* The replication stream leaves out two things about streams, which the cut-over reads from the quiet source. */
+/* Redis does not replicate all delivery counts of a stream, nor which entries a trim with ACKED has deleted. So the
+ * cut-over reads both from the source, once that takes no more writes. */
 #include "tools/kvctl/migrate/fingerprint.h"
 
 /* A trim with ACKED can differ only by passing over an entry that a group still needs. Then either kvd has deleted

@@ -48,11 +48,11 @@ struct checkpoint {
     struct position positions[SOURCE_SHARDS_MAX];
     /* The libraries that this migration may replace and delete. Only the home destination has them. */
     struct library_names brought;
-    struct budget lifted[KV_DATABASE_MAX + 1]; /* for each destination; likewise only in the home */
+    struct budget lifted[KV_DATABASE_MAX + 1]; /* The budgets to restore at the finish. Only the home has them. */
     /* These describe a source of one shard, and only the home destination has them. */
-    uint64_t written_offset; /* The stream has changed no key from here to the position. */
-    uint64_t hello_count;    /* of the Sentinels' announcements in the stream */
-    char hello[HELLO_BYTES]; /* the last of those with the highest epoch */
+    uint64_t written_offset; /* The replication stream has no write between this offset and the position. */
+    uint64_t hello_count;    /* the number of Sentinels' announcements in the replication stream */
+    char hello[HELLO_BYTES]; /* the latest announcement of the highest epoch */
 };
 
 struct destination {
@@ -89,7 +89,7 @@ struct migration {
     bool is_verified;          /* migration_verify() has found no difference but keys that keep changing. */
     bool skips, shows_lag;
     bool is_forced;      /* `finish --force` goes on without a server that does not answer. */
-    bool has_gone_on;    /* It has done so. */
+    bool has_gone_on;    /* `finish --force` has given up on such a server, and has printed its warning. */
     bool may_copy_again; /* The caller of migration_follow() handles MIGRATION_DIVERGED. */
     bool is_owner;
     uint64_t owner;
@@ -231,9 +231,10 @@ int migration_verify_cut_over(struct migration *m);
 #define STILL_WRITTEN_TEXT "the source is still being written to; next: stop its clients"
 /* finish.c: waits until kvd has every write of the source, which must be quiet and still be the master. */
 int migration_await_all(struct migration *m);
-/* Says what kvd may lack if `finish --force` can go on after this failure of the source, and else fails. */
+/* Handles a failure of the source's connection, which is NULL if --from was not given. With `finish --force` and a
+ * source that does not answer, it warns of missing writes and returns EXIT_OK. Otherwise it reports the failure. */
 int migration_go_without(struct migration *m, const struct connection *c);
-/* Lets a moment pass: applies writes as the owner, or else reads the checkpoint again. */
+/* Applies the next writes if this process owns the migration. Otherwise it pauses, and rereads the checkpoint. */
 int migration_advance(struct migration *m);
 int migration_layout_check(const struct migration *m);
 /* Waits until kvd has what the source has now. Without `is_strict`, it returns MIGRATION_BEHIND after the timeout. */

@@ -46,7 +46,7 @@ static void database_close(struct outbound_database *db)
     *db = (struct outbound_database){.o = db->o, .number = db->number, .keyspace = db->keyspace};
 }
 
-/* Explains the codes that only these files know. */
+/* Closes all databases. Turns the MIGRATION_ codes of the way back into a message and an exit code. */
 static int outbound_end(struct outbound *o, int code)
 {
     FOR_EACH_DATABASE(db, o) database_close(db);
@@ -161,7 +161,7 @@ static int database_claim(struct outbound_database *db)
     return code;
 }
 
-/* Begins to copy the databases that are not yet being copied. Nothing is written unless all of them may be. */
+/* Claims and opens the databases that are not yet being copied. If one of them is refused, none is claimed. */
 static int survey(struct outbound *o)
 {
     struct migration *m = o->m;

@@ -27,7 +27,7 @@ void key_list_free(struct key_list *l); /* The list is then empty, and may be us
 /* A key that takes long to copy is not copied again before `due_ms`. */
 struct large_key {
     uint64_t due_ms;
-    uint64_t changed_ms; /* It has differed from kvd since then. 0: it is up to date. */
+    uint64_t changed_ms; /* The copy has been stale since this time. 0: the copy is up to date. */
     size_t size;
     uint8_t bytes[];
 };
@@ -41,14 +41,15 @@ struct outbound_database {
     struct kv_watch *watch;   /* NULL: the database is not being copied */
     struct kv_scan *scan;     /* Lists the keys that the first copy has not reached. NULL: that copy is complete. */
     struct kv_map large_keys; /* by hash; owned */
-    uint64_t current_ms;      /* Redis has all that kvd had then, except for large keys. */
+    uint64_t current_ms;      /* Redis has all changes up to this time, except those of large keys. */
     uint64_t saved_digest;
     bool is_wanted, has_keys;
 
     /* The checkpoint. */
     uint64_t owner;         /* odd: a migrator; even: `migrate finish`; 0: there is no checkpoint */
-    uint64_t asked, served; /* `migrate verify` raises the first, and the migrator the second when it has caught up. */
-    bool is_running;        /* A migrator has claimed it, and has not said that it has stopped. */
+    uint64_t asked;         /* `migrate verify` increments this to ask the migrator to catch up. */
+    uint64_t served;        /* The migrator sets this to `asked` when it has caught up. */
+    bool is_running;        /* A migrator has claimed the checkpoint, and has not exited cleanly since. */
     struct kv_buf cursor, scan_cursor, postponed;
     struct kv_buf verified; /* the cursor at the end of the last `migrate verify` that found no difference */
 };
@@ -65,22 +66,24 @@ struct outbound {
     bool has_claimed;
     bool copies_all; /* --restart was given, and no claim has yet dropped the cursors. */
     uint64_t copied, libraries_digest;
-    char why[CONNECTION_WHY_BYTES]; /* of the last MIGRATION_DISCONNECTED */
+    char why[CONNECTION_WHY_BYTES]; /* the cause of the last MIGRATION_DISCONNECTED */
 };
 
 /* outbound_redis.c. These return MIGRATION_DISCONNECTED if Redis fails in a way that may pass. */
-int outbound_failed(struct outbound_database *db); /* judges the failure of its connection */
+/* Reports the failure of the database's connection, unless it may pass. */
+int outbound_failed(struct outbound_database *db);
 /* Connects if need be, and reads the checkpoint. MIGRATION_REFUSED: Redis has no database of that number. */
 int outbound_checkpoint_read(struct outbound_database *db);
-void outbound_checkpoint_put(struct outbound_database *db, const char *field,
-                             struct kv_slice value); /* into the batch */
+/* These add the change of one field of the checkpoint to the batch. */
+void outbound_checkpoint_put(struct outbound_database *db, const char *field, struct kv_slice value);
 void outbound_checkpoint_put_number(struct outbound_database *db, const char *field, uint64_t value);
 /* Applies and empties the batch, if `owner` still owns the checkpoint. MIGRATION_REFUSED: Redis has refused commands,
  * and `refused`, unless it is NULL, has the keys that were not written. */
 int outbound_commit(struct outbound_database *db, struct key_list *refused);
-int outbound_checkpoints_delete(struct outbound *o); /* all at once */
+int outbound_checkpoints_delete(struct outbound *o); /* Deletes them in one transaction. */
 
 /* outbound_keys.c */
+/* Keeps a key from being copied for `wait_ms`. With `is_changed`, the key is copied when that time has passed. */
 void outbound_postpone(struct outbound_database *db, struct kv_slice key, uint64_t wait_ms, bool is_changed);
 /* Copies a bounded number of changed keys, and the next page of the first copy. A large key waits for its time unless
  * `is_urgent`. MIGRATION_EXPIRED: kvd can no longer continue from the checkpoint. */

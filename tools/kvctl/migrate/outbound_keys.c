@@ -11,8 +11,8 @@
 enum {
     LIST_KEYS = 16384,
     PAGE_KEYS = 4096,           /* in one transaction of Redis */
-    READS_MAX = 1000,           /* that are open at once */
-    PAGE_BYTES = 4 << 20,       /* After so many, a page begins no further read. */
+    READS_MAX = 1000,           /* reads of kvd in flight */
+    PAGE_BYTES = 4 << 20,       /* A page starts no further read once its replies have this size. */
     BATCH_BYTES_MAX = 64 << 20, /* Further replies are dropped, and their keys are read again one at a time. */
     LARGE_BYTES = 64 << 10,
     LARGE_BYTES_PER_MS = 2048, /* A large key that keeps changing is copied at this rate. */
@@ -54,7 +54,7 @@ void key_list_free(struct key_list *l)
 
 /* ---- large keys ---- */
 
-/* Keys whose hashes collide take the following numbers, so *slot may differ from the hash. */
+/* Finds a key by linear probing. *slot is then the key's number in the map, or the first free number. */
 static struct large_key *large_key_find(const struct outbound_database *db, struct kv_slice key, uint64_t *slot)
 {
     struct large_key *l;
@@ -108,9 +108,9 @@ struct reader {
     void (*take)(struct reader *r, struct kv_slice key, const struct kv_result *result);
     struct key_list others; /* These keys must be read again, one at a time. */
     struct key_list hashes; /* The deadlines of these keys must still be read. */
-    struct kv_buf rows;     /* of outbound_changes_visit() */
+    struct kv_buf rows;     /* the rows that row_take() has made */
     uint32_t open_count;
-    size_t bytes; /* of this page's replies */
+    size_t bytes; /* the size of this page's replies */
 };
 
 struct read {
@@ -126,7 +126,8 @@ static void read_done(struct kv_call *call)
     r->take(r, call->args[0], &call->result);
 }
 
-/* Reads one page of keys from *next on, and advances that. A GETRANGE reads LARGE_BYTES. */
+/* Sends r->op for each key of one page, and passes the results to r->take. The page begins at index *next, which moves
+ * past it. A GETRANGE asks for the first LARGE_BYTES. */
 static int page_read(struct reader *r, const struct key_list *keys, size_t *next)
 {
     struct kv *kv = r->db->keyspace->kv;
@@ -187,7 +188,7 @@ static void dump_take(struct reader *r, struct kv_slice key, const struct kv_res
     transaction_put(batch, kv_str("ABSTTL"));
 }
 
-/* Completes and applies the batch that the reads of one page have made. */
+/* Adds the missing deadlines of hashes to the batch, and applies it. Keys that Redis refuses are added to `others`. */
 static int page_commit(struct reader *r)
 {
     struct reader deadlines = {.db = r->db, .op = KV_OP_PEXPIRETIME, .take = deadline_take, .others = r->others};
@@ -232,7 +233,7 @@ static int pieces_copy(struct outbound_database *db, struct kv_slice key)
     code = migration_unsupported(m, db->number, kv_str("key"), key, m->refusal);
     m->skipped++;
     transaction_command(&db->batch, KV_OP_UNLINK, &key, 1);
-    int deletion = outbound_commit(db, NULL); /* a part of the key must not pass for the whole */
+    int deletion = outbound_commit(db, NULL); /* Redis must not keep an incomplete key. */
     return code != EXIT_OK ? code : deletion;
 }
 
@@ -347,7 +348,7 @@ static int scan_read(struct outbound_database *db, struct key_list *keys)
 
 /* ---- the feed ---- */
 
-/* The partitions of a keyspace turn their feeds on a moment after the catalog. */
+/* Retries KV_NO_FEED for a while, because partitions start a feed shortly after the catalog has recorded it. */
 int outbound_watch_open(struct outbound_database *db, struct kv_slice cursor, struct kv_watch **out)
 {
     enum { TRIES = 100, PAUSE_MS = 100 };
@@ -412,7 +413,7 @@ int outbound_round(struct outbound_database *db, bool is_urgent, bool *has_caugh
     return checkpoint_save(db);
 }
 
-/* A key that is no short string gets a row without a value, so the visitor reads it itself. */
+/* Makes a row from the result of GETRANGE. Only a short string gets its value; the visitor reads other keys itself. */
 static void row_take(struct reader *r, struct kv_slice key, const struct kv_result *result)
 {
     struct kv_slice reply = result->value;

@@ -65,7 +65,7 @@ void outbound_checkpoint_put_number(struct outbound_database *db, const char *fi
 
 /* ---- transactions ---- */
 
-/* Tells an error that a key may have caused from one of the server. */
+/* Returns MIGRATION_REFUSED for an error that one key may have caused. Any other error is a failure of the server. */
 static int error_judge(struct outbound_database *db, struct kv_slice text)
 {
     struct kv_slice rest = text, kind = text_split(&rest, ' ');
@@ -77,7 +77,7 @@ static int error_judge(struct outbound_database *db, struct kv_slice text)
     return is_of_key ? migration_refused(db->o->m, text) : outbound_failed(db);
 }
 
-/* Watches the checkpoint, and sees that its owner is the same. */
+/* Sends WATCH for the checkpoint, and fails if its owner has changed. */
 static int owner_check(struct outbound_database *db)
 {
     struct kv_slice reply, args[] = {kv_str(CHECKPOINT_KEY), kv_str("owner"), kv_str("asked")};
@@ -96,7 +96,8 @@ static int owner_check(struct outbound_database *db)
     return owner == db->owner ? EXIT_OK : owner_is_finish(owner) ? MIGRATION_FINISHED : MIGRATION_TAKEN;
 }
 
-/* Returns the number of commands that it has queued. Redis 7.4 has field deadlines, but no HSETEX. */
+/* Queues one command of the batch, and returns how many commands of Redis that takes. HSETEX takes two, because
+ * Redis 7.4 has field deadlines but lacks that command. */
 static uint32_t command_queue(struct connection *c, const struct kv_txn_command *command)
 {
     enum { KEY, PXAT, DEADLINE, FIELDS, COUNT, FIELD, VALUE };
@@ -110,7 +111,7 @@ static uint32_t command_queue(struct connection *c, const struct kv_txn_command 
     return 2;
 }
 
-/* Sets *is_late if the checkpoint has changed since owner_check(). */
+/* Sends the batch as one MULTI. Sets *is_late if EXEC was aborted because the checkpoint changed after the WATCH. */
 static int batch_send(struct outbound_database *db, struct kv_txn_body body, struct key_list *refused, bool *is_late)
 {
     struct connection *c = &db->redis;

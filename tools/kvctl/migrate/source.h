@@ -19,7 +19,7 @@ struct source {
     struct endpoint seed;
     struct credentials credentials;
     bool is_cluster;
-    uint32_t sentinel_count; /* If the seed is a Sentinel, it and those that it knows. */
+    uint32_t sentinel_count; /* If the seed is a Sentinel, `sentinels` holds the seed and its peers. */
     struct endpoint sentinels[SOURCE_SENTINELS_MAX];
     bool needs_majority;     /* One Sentinel may be cut off, so a majority of them must name the master. */
     bool has_acked_trims;    /* XTRIM and XADD have the option ACKED, or the version is unknown */

@@ -39,7 +39,7 @@ static void page_add(struct verifier *v, struct suspect suspect)
     suspect_add(v, &v->page, &v->keys, suspect);
 }
 
-/* Differences are found as seen from kvd, and reported as seen from the copy. */
+/* difference_of() treats kvd as the copy. On the way back Redis is the copy, so "missing" and "extra" swap. */
 static const char *difference_shown(const struct verifier *v, const char *difference)
 {
     if (!v->m->is_outbound) return difference;
@@ -98,7 +98,7 @@ static void suspect_compare(struct verifier *v, struct suspect *s)
     s->is_settled = s->difference == NULL;
 }
 
-/* Waits until the migrator has copied all writes so far. If none runs, or it is too slow, nothing waits again. */
+/* Waits until the migrator has copied all writes so far. If none runs, or it is too slow, later calls return at once. */
 static int catch_up(struct verifier *v, uint32_t database)
 {
     struct migration *m = v->m;
