@@ -972,9 +972,10 @@ def cache():
         "check", "--from", s.url, code=4, says="keyspace default has keys that this server lacks")
     kvd("DEL", "order")
     plan = steps()
-    assert all(f"kvctl keyspace alter {name} --max-bytes 104857600 --eviction lru" in plan for name in ("default", "db3"))
     kvd("DEL", "shared")
-    assert "kvctl keyspace alter db5 --max-bytes 104857600 --eviction lru" in plan and policy() == b"noeviction", plan
+    for name in ("default", "db3", "db5"):
+        assert f"kvctl keyspace alter {name} --max-bytes 104857600 --eviction lru" in plan, plan
+    assert policy() == b"noeviction"
     assert steps("--apply") == plan and steps() == []
     assert policy() == b"allkeys-lru" and kvd("CONFIG", "GET", "notify-keyspace-events")[1] == b"xE"
     Migrator(s.url).follows().stop()

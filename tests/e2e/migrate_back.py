@@ -10,8 +10,8 @@ import threading
 import time
 
 import redis
-from migrate import (CTL, FAR, PORT, TMP, Migrator, Server, caller, ctl, fail_over, kvctl, kvd, libraries, library, main,
-                     replicated_pair, same, sentinel, spares_keys, spawn, stack, until)
+from migrate import (CTL, FAR, PORT, TMP, Migrator, Server, caller, ctl, fail_over, kvctl, kvd, libraries, library,
+                     main, replicated_pair, same, sentinel, spares_keys, spawn, stack, until)
 from resp_lib import parse
 
 SEED = int(os.environ.get("TEST_SEED", 1))

@@ -12,5 +12,6 @@ scenarios() { /usr/bin/python3 tests/e2e/migrate_back.py "$B/kvctl" "$T" "$P" "$
 [ -z "${SCENARIOS:-}" ] || { scenarios $SCENARIOS && exit; }
 if has_valkey; then ONLY_SERVER=$valkey scenarios round_trip; fi
 # shellcheck disable=SC2046 # a list
-scenarios refusals changes busy_queues large_keys lost_positions first_copy restores lost_kvd supervised $(sized "" behind_sentinel)
+scenarios refusals changes busy_queues large_keys lost_positions first_copy restores lost_kvd supervised \
+    $(sized "" behind_sentinel)
 if ! is_quick && redis=$(sh tools/deps redis); then ONLY_SERVER=$redis scenarios large_keys; fi

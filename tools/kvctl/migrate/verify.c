@@ -98,7 +98,7 @@ static void suspect_compare(struct verifier *v, struct suspect *s)
     s->is_settled = s->difference == NULL;
 }
 
-/* Waits until the migrator has copied all writes so far. If none runs, or it is too slow, later calls return at once. */
+/* Waits until the migrator has copied all writes so far. If none runs, or it is too slow, later calls do not wait. */
 static int catch_up(struct verifier *v, uint32_t database)
 {
     struct migration *m = v->m;
