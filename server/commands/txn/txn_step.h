@@ -89,7 +89,10 @@ struct txn_step {
     uint32_t node;           /* the coordinator */
     uint32_t ttl_ms;         /* recovery begins after so long without a renewal */
     struct kv_slice primary; /* the key that the transaction locked first */
-    struct kv_slice held;    /* TXLOCK: the highest key it has locked already; empty: none */
+    union {
+        struct kv_slice held; /* TXLOCK: the highest key it has locked already; empty: none */
+        struct kv_slice time; /* TXCOMMIT, TXRESOLVE: the TIME that a script has read, as 64 bits of ms; or empty */
+    };
     struct kv_slice items;
 };
 void txn_step_put(struct kv_buf *out, const struct txn_step *s); /* more items may be appended */

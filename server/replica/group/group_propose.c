@@ -46,6 +46,12 @@ static bool may_be_set_back(struct group *g)
     return g->clock_ms > known_time_ms(g->w) + CLOCK_SKEW_MS_MAX;
 }
 
+void group_raise_clock(struct group *g, uint64_t time_ms)
+{
+    bool is_near = time_ms <= known_time_ms(g->w) + CLOCK_SKEW_MS_MAX;
+    if (is_near && time_ms > g->stamp.ms && g->w->hooks->clock_fence(g) == CLOCK_FENCE_NONE) g->stamp.ms = time_ms;
+}
+
 static bool is_fenced_out(const struct group *g, enum kv_op op)
 {
     enum clock_fence fence = g->w->hooks->clock_fence(g);

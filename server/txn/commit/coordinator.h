@@ -24,6 +24,7 @@ struct coordinator {
     /* These fields describe the execution, and the results of the settled members. */
     uint32_t execution_count, value_bytes_max;
     uint64_t clock_ms;         /* The execution has used this clock, if `has_clock`. */
+    uint64_t written_ms;       /* No key in the cache was written at a later time than this. */
     struct overlay effects;    /* A row that several members have written is here once. */
     struct kv_buf writes;      /* With `keeps_writes`, it has each member's changes, for feeds and notifications. */
     struct exec_events events; /* These are the members' notifications. */

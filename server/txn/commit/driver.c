@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "client/base/endian.h"
 #include "server/cluster/map.h"
 #include "server/replica/group/group.h"
 #include "server/request/subrequest.h"
@@ -410,6 +411,10 @@ static void send_next(struct txn_driver *d, uint64_t now_ns)
     if (kv_op_writes(steps[d->phase].op)) end_lingering(d->w, d->slots[first].item.key);
     if (d->phase == TXN_LOCK || d->phase == TXN_VOTE) header.primary = d->slots[0].item.key;
     if (d->phase == TXN_LOCK && first > 0) header.held = d->slots[first - 1].item.key;
+    uint8_t time[sizeof d->time_ms];
+    le64_put(time, d->time_ms);
+    if (d->time_ms != 0 && (d->phase == TXN_COMMIT || d->phase == TXN_RESOLVE))
+        header.time = kv_slice(time, sizeof time);
     if (d->waits_first && header.id.grant.index == 0) header.flags &= ~(uint32_t)TXN_STEP_TRY;
     header.flags |= steps[d->phase].flags;
     struct kv_slice args[2];

@@ -73,6 +73,7 @@ struct txn_driver {
     uint32_t slot_count;
     uint64_t deadline_ns; /* of the phase; may be moved at any time */
     uint64_t patient_ns;  /* of TXN_COMMIT, as in a request */
+    uint64_t time_ms;     /* Unless it is 0, the commit and the resolves raise their partitions' clocks to this time. */
     bool roams;           /* give up at once when this node is cut off */
     bool waits_first;     /* TXN_STEP_TRY does not apply to the step that locks the primary */
     bool may_guess;       /* TXN_READ may use a replica here unconfirmed, since TXN_VALIDATE will check its rows */

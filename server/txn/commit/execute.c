@@ -108,6 +108,7 @@ static enum kv_err run(struct round *r, struct txn_member *m)
     }
     plan.earlier = &c->effects;
     m->scripts.miss_count = m->listings.miss_count = &c->space.cache.miss_count;
+    m->scripts.time_ms = c->written_ms > c->clock_ms ? c->written_ms : c->clock_ms;
     c->space.cache.found = &m->found;
     if (r->view != nullptr) txn_view_begin_member(r->view);
     r->context.state = r->is_guessing ? &r->guesses.state : &c->effects.state;
@@ -220,6 +221,7 @@ static enum kv_err settle(struct round *r, struct txn_member *m)
     if (c->events.list.size < EVENTS_BYTES_MAX) kv_buf_append_slice(&c->events.list, kv_buf_slice(&r->events.list));
     c->reply_bytes += reply_bytes_of(m);
     m->is_settled = r->has_settled = true;
+    if (m->scripts.has_read_time) c->driver.time_ms = m->scripts.time_ms;
     /* A pipelined or blind command comes from RESP, which has no versions. In two phases the scheduler decides this. */
     bool is_resp =
         plan_is_pipelined(m->request->reason) || m->guest.header.is_pipelined || kv_op_has(m->op, KV_CMD_BLIND);
@@ -445,13 +447,25 @@ static bool align_clocks(struct coordinator *c)
     return true;
 }
 
-/* Executions keep their clock unless a key's expiry tells the difference. Otherwise a script that names a key after the
- * time would need another key in each execution. After a no, the local replicas are likely to have the elements. */
+static uint64_t latest_write_ms(const struct coordinator *c)
+{
+    uint64_t latest_ms = 0;
+    for (const struct txn_key *k = c->space.plan.keys; k < c->space.plan.keys + c->space.plan.key_count; k++)
+        if (k->clock_ms > latest_ms && txn_cache_head(&c->space.cache, k->key).size > 0) latest_ms = k->clock_ms;
+    return latest_ms;
+}
+
+/* Executions keep their clock unless an existing key tells the difference, by its expiry or by a TIME that it may hold.
+ * Otherwise a script that names a key after the time would need another key in each execution. A reader judges expiry
+ * by the earliest clock, so only its TIME moves on. After a no, the local replicas are likely to have the elements. */
 static enum kv_err run_over_cache(struct coordinator *c, struct txn_view *view)
 {
     struct txn_cache *cache = &c->space.cache;
     assert(c->has_asked_locks == (c->machine.mode == COMMIT_PESSIMISTIC));
-    if (!c->has_clock || c->clock_ms > c->latest_ms || txn_cache_has_expiry(cache, c->clock_ms, c->latest_ms))
+    if (c->space.plan.finds_keys) c->written_ms = latest_write_ms(c);
+    bool is_behind = c->has_asked_locks && c->written_ms > c->clock_ms;
+    if (!c->has_clock || is_behind || c->clock_ms > c->latest_ms ||
+        txn_cache_has_expiry(cache, c->clock_ms, c->latest_ms))
         c->clock_ms = c->latest_ms;
     c->has_clock = true;
     if (!align_clocks(c)) {

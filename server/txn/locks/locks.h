@@ -105,6 +105,8 @@ bool locks_before_propose(struct group *g, struct request *r, struct kv_buf *arg
 /* Runs before a TXABORT is proposed, and turns a withdrawal into a count if the partition is archived. The successor
  * of a lost partition refuses to answer for votes. */
 bool locks_before_abort(struct group *g, struct request *r, struct kv_buf *argument);
+/* Runs before a TXCOMMIT or TXRESOLVE is proposed, and raises the partition's clock to the time that the step names. */
+bool locks_before_resolve(struct group *g, struct request *r, struct kv_buf *argument);
 void locks_serve(struct group *g); /* after entries were applied */
 void locks_wake(struct group *g);  /* turns_hold() or the partition lock may have changed */
 bool locks_offer_room(struct group *g); /* group_lacks_room() may have changed. True: a request still waits for room */

@@ -414,6 +414,15 @@ bool locks_before_abort(struct group *g, struct request *r, struct kv_buf *argum
     return !argument->failed;
 }
 
+/* Recovery names no time. It begins a second later, when every sound clock has passed that time. */
+bool locks_before_resolve(struct group *g, struct request *r, struct kv_buf *)
+{
+    struct txn_step step;
+    if (txn_step_parse(r->body.args[1], &step) && step.time.size == sizeof(uint64_t))
+        group_raise_clock(g, le64_get(step.time.data));
+    return true;
+}
+
 /* Whatever becomes of this request, the locks that it names have served their purpose. */
 static void note_leaving(struct group *g, const struct request *r)
 {

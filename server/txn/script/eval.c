@@ -363,6 +363,7 @@ void script_session_init(struct script_session *s, struct scripts *scripts, uint
 void script_session_restart(struct script_session *s)
 {
     s->script_count = 0;
+    s->has_read_time = false;
     s->earlier_ns += s->time.used_ns;
     uint64_t one_ns = script_run_limit_ns(s->scripts->w), all_ns = s->scripts->w->config->script_time;
     uint64_t left_ns = s->earlier_ns < all_ns ? all_ns - s->earlier_ns : 0;

@@ -24,8 +24,9 @@ static bool run_ping(struct script_run *r, const struct kv_slice *a, uint32_t n,
 static bool run_time(struct script_run *r, const struct kv_slice *a, uint32_t n, struct kv_buf *reply)
 {
     (void)a, (void)n;
-    uint64_t now_ms = txn_execution_context(r->execution)->clock_ms;
+    uint64_t now_ms = r->session->time_ms;
     char digits[21];
+    r->session->has_read_time = true;
     resp_put_array(reply, 2);
     resp_put_bulk(reply, kv_slice(digits, kv_format_i64((int64_t)(now_ms / 1000), digits)));
     resp_put_bulk(reply, kv_slice(digits, kv_format_i64((int64_t)(now_ms % 1000 * 1000), digits)));

@@ -39,6 +39,8 @@ struct script_session {
     /* A script has crashed the interpreter. Refuse its request at once with SCRIPT_CRASHED, whatever the execution
      * returned or missed: it must not run again, here or elsewhere. */
     bool has_crashed;
+    uint64_t time_ms;   /* TIME returns this. The caller sets it before each execution. */
+    bool has_read_time; /* A script has called TIME in this execution. */
     /* private */
     struct scripts *scripts;
     uint32_t keyspace;
