@@ -12,7 +12,7 @@
  *   (5) for a few seconds after (1), (3) or (4), or after a link was lost, until abandoned locks are recovered.
  *
  * They do not wait for a partition that has lost its majority, nor longer than a few times resp.deadline, nor until a
- * write's dedup record may be gone. Nor does a write whose client has left. */
+ * write's dedup record may be gone. Nor does a write whose client has left. Once reach_is_lost(), they fail at once. */
 struct partition;
 
 struct node_patience { /* routing.patience */

@@ -17,6 +17,25 @@ bool reach_has_majority(const struct worker *w, const struct partition *p)
     return d != NULL && owners_verdict(w, d).has_quorum;
 }
 
+static uint64_t grace_ns(const struct worker *w)
+{
+    return w->config->resp_deadline > KV_MS(GRACE_MS_MIN) ? w->config->resp_deadline : KV_MS(GRACE_MS_MIN);
+}
+
+/* A replica counts as present until its node has been gone for the whole grace. An unknown node may have just joined. */
+bool reach_is_lost(const struct worker *w, const struct partition *p)
+{
+    const struct descriptor *d = p == NULL || p->has_ended ? NULL : map_newest_descriptor(p);
+    if (d == NULL || map_is_led(w, p) || keyspaces_is_ap(w, d->keyspace)) return false;
+    struct roster r = owners_roster(w, d);
+    for (struct roster_member *m = r.at; m < r.at + r.count; m++) {
+        if (m->standing != STANDING_AWAY) continue;
+        uint64_t gone_ns = peer_gone_ns(w->peers, m->node, env_now_ns(w->env));
+        if (gone_ns < grace_ns(w) || gone_ns == UINT64_MAX) m->standing = STANDING_WHOLE;
+    }
+    return !verdict_of(&r, 0).has_quorum;
+}
+
 bool reach_serves(const struct worker *w, uint32_t keyspace)
 {
     const struct partition *p;
@@ -60,8 +79,7 @@ void reach_tick(struct worker *w, uint64_t now_ns)
         return;
     }
     if (r->lost_ns == 0) *r = (struct node_reach){.state = REACH_OUT_OF_TOUCH, .lost_ns = now_ns};
-    uint64_t grace_ns = w->config->resp_deadline > KV_MS(GRACE_MS_MIN) ? w->config->resp_deadline : KV_MS(GRACE_MS_MIN);
-    if (r->state == REACH_CUT_OFF || now_ns - r->lost_ns < grace_ns) return;
+    if (r->state == REACH_CUT_OFF || now_ns - r->lost_ns < grace_ns(w)) return;
     r->state = REACH_CUT_OFF;
     JOURNAL(w->journal, peer, WARN, "cut-off", "action=\"sending Redis clients away\"");
 }

@@ -12,6 +12,7 @@ struct partition;
 
 #define REACH_SHUNNED                                                                                                  \
     "the other nodes refuse this one, as if it had been removed; next: kvctl node list, asking another node"
+#define REACH_NO_MAJORITY "no contact with a leader, or with a majority, of the partition"
 #define REACH_DISK_FAILED "this node's disk failed; ask another node"
 
 enum reach_state { REACH_OUT_OF_TOUCH, REACH_CUT_OFF, REACH_IN_TOUCH };
@@ -24,6 +25,8 @@ struct node_reach { /* routing.reach */
 void reach_tick(struct worker *w, uint64_t now_ns);
 enum reach_state reach_state(const struct worker *w); /* as of the last tick */
 bool reach_has_majority(const struct worker *w, const struct partition *p);
+/* Tests whether the partition has had no majority within reach for resp.deadline. Nothing waits for it from then on. */
+bool reach_is_lost(const struct worker *w, const struct partition *p);
 /* It is an AP keyspace, or this node reaches a majority of one of its partitions. */
 bool reach_serves(const struct worker *w, uint32_t keyspace);
 /* Both sides of a split may be in touch, but at most one is the main side: that with a majority of every partition of

@@ -20,13 +20,14 @@ bool request_is_patient_still(const struct request *r)
     return patience_lasts(r->w, p != nullptr && !p->has_ended ? p : nullptr, r->patient_ns);
 }
 
-/* Returns whether the request should fail before its deadline. That is so if this node is out of touch with its
+/* Returns whether the request should fail before its deadline. That is so for a patient request whose partition is
+ * lost, so that a pipeline does not wait once for each command. It is also so if this node is out of touch with the
  * partition, and either the client knows other nodes or the other nodes refuse this one. */
 static bool is_stranded(const struct request *r, uint64_t now_ns)
 {
     bool is_shunned = peers_shun(r->w->peers);
-    if (!r->body.roams && !is_shunned) return false;
     const struct partition *p = map_get(r->w, r->partition);
+    if (!r->body.roams && !is_shunned) return r->patient_ns != 0 && reach_is_lost(r->w, p);
     if (p == nullptr && r->partition == UINT32_MAX && (request_is_of_system(r) || is_shunned))
         return now_ns - r->w->started_ns > KV_SECONDS(1); /* Another node would have announced the partition by now. */
     if (p == nullptr || p->has_ended) return false;       /* It is yet to be routed to the partition of its keys. */
@@ -58,8 +59,7 @@ static void strand(struct request *r)
 {
     r->phase = KV_PHASE_WAIT_LEADER;
     const char *why = peers_shun(r->w->peers) ? REACH_SHUNNED : leaderless(r);
-    request_fail(r, KV_NO_LEADER,
-                 why != nullptr ? why : "no contact with a leader, or with a majority, of the partition");
+    request_fail(r, KV_NO_LEADER, why != nullptr ? why : REACH_NO_MAJORITY);
 }
 
 void request_park(struct request *r, uint64_t delay_ns)

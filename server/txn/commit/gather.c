@@ -6,7 +6,10 @@
 
 /* These actions get the rows that an execution needs from the participants, with or without locks. A batch without
  * known contention locks its primary's partition, and then tries all others at once. Any other batch waits for each
- * partition in key order. Keys that an execution finds later are out of order, so their locks never wait. */
+ * partition in key order. Keys that an execution finds later are out of order, so their locks never wait.
+ *
+ * A batch holds no lock while it waits for a partition that has no leader. If it finds that it needs one, it starts
+ * again. The scheduler then notes that wait, and the next batch asks that partition first. */
 constexpr uint32_t TTL_MS = 1000; /* The ttl of a member's locks grows by this much with each attempt. */
 constexpr uint32_t TTL_MS_MAX = 3000;
 constexpr uint32_t YIELDS_MAX = 2;      /* After that, a member keeps its locks while it waits for a large command. */
@@ -16,6 +19,10 @@ static enum commit_event begin(struct coordinator *c, enum kv_err err, enum txn_
                                uint32_t end)
 {
     assert(!c->batch.is_committing);
+    bool may_stall =
+        (phase == TXN_LOCK || phase == TXN_READ) && first < end && c->batch.wait.kind != TXN_WAIT_PARTITION;
+    if (err == KV_OK && may_stall && txn_leaderless_partition(c->driver.w, &c->space.plan) != nullptr)
+        err = KV_CONFLICT;
     if (err != KV_OK) return coordinator_fail(c, err);
     txn_driver_begin(&c->driver, phase, first, end);
     c->has_asked_locks |= phase == TXN_LOCK;
@@ -156,12 +163,15 @@ void gather_ask_records(struct coordinator *c)
     }
 }
 
-/* A batch that waits for a large command asks for that key first, so that it holds nothing meanwhile. */
+/* A batch that waits for a large command or for a partition asks there first, so that it holds nothing meanwhile. */
 static uint32_t first_key(const struct coordinator *c)
 {
     const struct txn_plan *plan = &c->space.plan;
-    for (uint32_t i = 0; c->batch.wait.kind == TXN_WAIT_LONG_LOCK && i < plan->key_count; i++)
-        if (kv_hash64(plan->keys[i].key, 0) == c->batch.wait.hash) return i;
+    struct txn_wait wait = c->batch.wait;
+    for (uint32_t i = 0; wait.kind == TXN_WAIT_LONG_LOCK && i < plan->key_count; i++)
+        if (kv_hash64(plan->keys[i].key, 0) == wait.hash) return i;
+    for (uint32_t i = 0; wait.kind == TXN_WAIT_PARTITION && i < plan->key_count; i++)
+        if (txn_partition_id(c->driver.w, plan->keys[i].key) == txn_hashed_partition(wait.hash)) return i;
     return 0;
 }
 

@@ -4,6 +4,7 @@
 
 #include "client/base/hash.h"
 #include "client/wire/resp.h"
+#include "server/cluster/map.h"
 #include "server/commands/events.h"
 #include "server/replica/group/group.h"
 #include "server/txn/script/lend.h"
@@ -133,6 +134,30 @@ void txn_member_end_wait(struct txn_member *m)
     } else {
         txn_member_fail(m, TXN_BUSY("other transactions kept its keys for too long; next: kvctl txn list"));
     }
+}
+
+bool txn_member_end_if_lost(struct txn_member *m, const struct partition *p)
+{
+    if (!reach_is_lost(m->w, p)) return false;
+    struct kv_reply failure = {
+        .err = KV_NO_LEADER, .phase = KV_PHASE_WAIT_LEADER, .partition = p->id, .detail = kv_str(REACH_NO_MAJORITY)};
+    if (m->guest.is_guest) m->guest.verdict = TXN_GIVEN_UP; /* Its origin may reach the partition. */
+    else txn_member_fail(m, failure);
+    txn_note_news(m->w);
+    return true;
+}
+
+/* The keys are sorted, so the search leaps over those of one partition. */
+const struct partition *txn_leaderless_partition(const struct worker *w, const struct txn_plan *plan)
+{
+    const struct partition *found = nullptr;
+    for (uint32_t i = 0, leap; i < plan->key_count; i += leap) {
+        const struct partition *p = request_partition(w, plan->keys[i].key);
+        for (leap = 1; i + 2 * leap < plan->key_count && request_partition(w, plan->keys[i + 2 * leap].key) == p;)
+            leap *= 2;
+        if (p != nullptr && !map_is_led(w, p) && (found == nullptr || reach_is_lost(w, p))) found = p;
+    }
+    return found;
 }
 
 /* ---- executing ---- */

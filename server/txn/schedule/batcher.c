@@ -342,15 +342,20 @@ static void judge(const struct pass *p, struct transaction *t)
     t->is_judged = true;
 }
 
-/* (4). In every pass, because a partition may stall while the transaction is queued. */
-static void note_stalled_partition(struct txn_member *m)
+/* (4). In every pass, because a partition may stall while the transaction is queued. Returns false if the transaction
+ * has ended, because the partition is lost. */
+static bool note_stalled_partition(struct txn_member *m)
 {
     const struct txn_state *s = m->w->txn;
-    for (uint32_t i = 0; s->stalled.count > 0 && i < m->hash_count; i++) {
+    const struct partition *stalled = txn_leaderless_partition(m->w, &m->plan);
+    bool may_be_slow = s->stalled.count > 0 && m->wait.kind == TXN_WAIT_NONE;
+    for (uint32_t i = 0; may_be_slow && stalled == NULL && i < m->hash_count; i++) {
         const struct partition *at = request_partition(m->w, m->plan.keys[i].key);
-        if (at != NULL && kv_map_get(&s->stalled, at->id) != NULL)
-            m->wait = (struct txn_wait){TXN_WAIT_PARTITION, txn_partition_hash(at->id)};
+        if (at != NULL && kv_map_get(&s->stalled, at->id) != NULL) stalled = at;
     }
+    if (stalled == NULL) return true;
+    m->wait = (struct txn_wait){TXN_WAIT_PARTITION, txn_partition_hash(stalled->id)};
+    return !txn_member_end_if_lost(m, stalled);
 }
 
 /* With WAITS_ASIDE, the transaction waits for a stuck batch, and others may overtake it. */
@@ -386,7 +391,7 @@ static void place_in_two_phases(struct pass *p, struct transaction *t, struct tx
     struct txn_member *m = &t->member;
     if (!p->has_surveyed) survey(p);
     if (!t->is_judged) judge(p, t);
-    if (m->wait.kind == TXN_WAIT_NONE) note_stalled_partition(m);
+    if (!note_stalled_partition(m)) return;
     if (b != NULL && (b->wait.kind != m->wait.kind || b->wait.hash != m->wait.hash)) return; /* (4) */
     if (is_contended(m) && m->hash_count > 0 && m->hash_count < m->plan.key_count)
         m->hashes[m->hash_count - 1] = UINT64_MAX; /* (6) */
