@@ -10,11 +10,11 @@
 #include "server/fanout/led_slots.h"
 #include "server/request/subrequest.h"
 
-/* Operations over several partitions, as one request a partition. Each key is linearizable,
- * together they are not atomic: a reader may see some of a DEL's keys gone and others not.
+/* Operations over several partitions, as one request a partition. The parts are not atomic together,
+ * unless a transaction has locked the partitions (txn/commit/listing.h).
  *
- *   by key        MGET EXISTS TOUCH DEL UNLINK: the keys of each partition together
- *   by partition  KEYS DBSIZE FLUSHALL FLUSHDB: all at once, page after page
+ *   by key        MGET EXISTS TOUCH: the keys of each partition together
+ *   by partition  KEYS DBSIZE, and a flush with plan_facts.flushes_apart: all at once, page after page
  *   by mark       KVAWAIT: every partition the asker has written to; the fewest followers count
  *   one by one    SCAN RANDOMKEY: partition after partition until the page is full
  *
@@ -160,7 +160,7 @@ static void part_send(struct fan_part *p)
         b->op = f->op;
         b->args = p->args;
         b->arg_count = p->count;
-        if (b->sequence != 0) fan_part_identify(p, b->client);
+        if (f->parent->reason == PLAN_LOCKED) r->reason = PLAN_LOCKED; /* A split may divide it again. */
     } else if (f->op == KV_OP_KVAWAIT) {
         p->args_page[0] = p->mark;
         p->args_page[1] = f->parent->body.args[0];
@@ -249,9 +249,7 @@ bool fan_start(struct request *r, const struct kv_key_rule *rule)
     switch (r->body.op) {
     case KV_OP_MGET: return fan_keys(r, rule, true);
     case KV_OP_EXISTS:
-    case KV_OP_TOUCH:
-    case KV_OP_DEL:
-    case KV_OP_UNLINK: return fan_keys(r, rule, false);
+    case KV_OP_TOUCH: return fan_keys(r, rule, false);
     case KV_OP_KEYS: walk_keys(r, rule, FAN_WALK_NAMES); return true;
     case KV_OP_DBSIZE: walk_keys(r, rule, FAN_WALK_COUNT); return true;
     case KV_OP_FLUSHALL:

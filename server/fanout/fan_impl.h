@@ -9,7 +9,6 @@
  * fan_keys.c (many keys), fan_walk.c (partitions in key order), fan_wait.c (KVAWAIT). */
 struct descriptor;
 struct fan_part {
-    uint32_t salt; /* of its idempotency key, since two parts may have the same keys */
     struct fan *fan;
     struct kv_slice args_page[4];
     char rows_text[24];    /* SCAN: the budget of a page */
@@ -73,11 +72,8 @@ void fan_finish(struct fan *f); /* answers its parent, if that still waits, and 
 void fan_free(struct fan *f);
 void fan_part_set(struct fan_part *p, const struct descriptor *d);
 
-/* fan_keys.c. False: all keys live in one partition and may stay together, so no fan is needed. */
+/* fan_keys.c. Returns false if a key is invalid, or has no known partition. */
 bool fan_keys(struct request *r, const struct kv_key_rule *rule, bool gathers_values); /* else it adds up counts */
-/* Derives the part's idempotency key from its keys. With the parent's own key, a retry that a merge has put into one
- * partition would find the record of the first part and skip the other keys. */
-void fan_part_identify(const struct fan_part *p, uint8_t client[KV_CLIENT_BYTES]);
 void fan_value_take(struct fan_part *p, struct kv_slice value);
 
 /* fan_walk.c */

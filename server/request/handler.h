@@ -26,9 +26,9 @@ struct op_handler {
 /* The higher folders carry out the plans (planner.h) through this table, worker.routers. No member is NULL. */
 struct routers {
     void (*quorum)(struct request *r, const struct kv_key_rule *rule);
-    /* Starts PLAN_BATCH. With ROUTE_TO, the decoded transaction has turned out to be one log entry. */
+    /* Starts PLAN_BATCH and PLAN_WHOLE. With ROUTE_TO, the decoded transaction has turned out to be one log entry. */
     enum route_choice (*transaction)(struct request *r, const struct kv_key_rule *rule, struct partition **out);
-    /* Returns false if the request's keys cannot be divided: they share a slot, or a partition is not known. */
+    /* Returns false if the request's keys cannot be divided, because a partition is not known. */
     bool (*fan_out)(struct request *r, const struct kv_key_rule *rule);
     /* `refusal` is the reply of an attempt that has proved too large, or zero. Returns false if it cannot start. */
     bool (*large)(struct request *r, const struct kv_reply *refusal);

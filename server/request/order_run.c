@@ -42,7 +42,7 @@ static bool may_overlap(const struct request *r)
     if (carries_transaction(r)) return true;
     if (r->reason == PLAN_OVER_BATCH || r->reason == PLAN_OUTGROWN || r->reason == PLAN_LONG_VALUE) return false;
     if (kv_op_route(op) != KV_CMD_ROUTE_KEYS && !is_transaction(r)) return false;
-    if (kv_op_has(op, KV_CMD_PER_KEY) && r->body.arg_count > PLAN_ATOMIC_KEYS_MAX) return false;
+    if (kv_op_has(op, KV_CMD_PER_KEY) && r->body.arg_count > server_limits.txn_keys) return false;
     return r->w->handlers[op].start == nullptr && !request_is_anywhere(r) && !request_is_of_system(r) && !is_ap(r);
 }
 
@@ -57,7 +57,8 @@ static bool commutes(const struct order_position *p)
 
 static bool is_small(const struct request *r)
 {
-    return r->body.arg_count <= PLAN_ATOMIC_KEYS_MAX && request_args_bytes(r) < server_limits.batch_bytes;
+    constexpr uint32_t ARGS_MAX = 1024;
+    return r->body.arg_count <= ARGS_MAX && request_args_bytes(r) < server_limits.batch_bytes;
 }
 
 /* A member of a batch does what it would do alone. If it is too large for a batch, the scheduler runs it alone. */

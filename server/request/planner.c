@@ -9,13 +9,9 @@ static bool is_large(const struct plan_facts *f)
     return f->reason == PLAN_LONG_VALUE || (f->reason == PLAN_OUTGROWN && kv_op_has(f->op, KV_CMD_LARGE));
 }
 
-/* A very large write is divided even within one partition, because a split may come between two of its attempts. */
-static bool runs_key_by_key(const struct plan_facts *f)
+static bool is_divisible_read(const struct plan_facts *f)
 {
-    if (!kv_op_has(f->op, KV_CMD_PER_KEY)) return false;
-    bool is_bulk = f->arg_count > PLAN_ATOMIC_KEYS_MAX;
-    if (!f->spans_partitions) return is_bulk && kv_op_writes(f->op) && !f->is_forwarded;
-    return is_bulk || f->is_anywhere || (f->reason == PLAN_OUTGROWN && !kv_op_has(f->op, KV_CMD_BLIND));
+    return f->spans_partitions && kv_op_has(f->op, KV_CMD_PER_KEY) && !kv_op_writes(f->op);
 }
 
 /* Every replica executes a log entry, and must stop if it lacks the memory. So a transaction with a large read joins a
@@ -37,10 +33,13 @@ enum request_plan plan_choose(const struct plan_facts *f)
     bool is_data = !kv_op_is_maintenance(f->op); /* AP partitions have a Raft group for their maintenance. */
     if (f->is_system) return direct;
     if (is_data && (f->is_ap || f->names_quorum || route == KV_CMD_ROUTE_QUORUM)) return PLAN_QUORUM;
+    if (route == KV_CMD_ROUTE_FAN_OUT && kv_op_has(f->op, KV_CMD_FLUSH) && !f->flushes_apart) return PLAN_WHOLE;
     if (route == KV_CMD_ROUTE_FAN_OUT || (route == KV_CMD_ROUTE_AWAIT && !f->is_pinned)) return PLAN_FAN_OUT;
     if (!is_data) return direct;
     if (is_large(f)) return PLAN_LARGE;
     if (plan_is_pipelined(f->reason)) return PLAN_BATCH;
-    if (runs_key_by_key(f)) return PLAN_FAN_OUT;
+    if (is_divisible_read(f) && (f->is_anywhere || f->reason == PLAN_LOCKED)) return PLAN_FAN_OUT;
+    if (is_divisible_read(f) && (f->arg_count > server_limits.txn_keys || f->reason == PLAN_OUTGROWN))
+        return PLAN_WHOLE;
     return needs_batch(f) ? PLAN_BATCH : direct;
 }

@@ -10,6 +10,7 @@ enum request_plan : uint8_t {
     PLAN_READ,    /* The request is a read of one partition. */
     PLAN_ENTRY,   /* It is one log entry of one partition. */
     PLAN_BATCH,   /* It joins a batch of transactions (txn/). */
+    PLAN_WHOLE,   /* It is a transaction that locks whole partitions instead of keys (txn/commit/listing.h). */
     PLAN_LARGE,   /* It locks its keys and runs in chunks (txn/commit/large.h). */
     PLAN_FAN_OUT, /* It becomes one subrequest for each partition (fanout/). */
     PLAN_QUORUM   /* It runs at the replicas of an AP keyspace. ap/ refuses it in any other keyspace. */
@@ -19,6 +20,7 @@ enum request_plan : uint8_t {
 enum plan_reason : uint8_t {
     PLAN_ORDINARY,
     PLAN_REPLICA_DECLINED, /* Any replica may serve this read, but the one that was asked could not. */
+    PLAN_LOCKED,           /* It reads for a transaction that has locked the partitions of its keys. */
 
     /* The queue of its connection gives these reasons (order.h). */
     PLAN_PIPELINED,      /* It shares a batch with its neighbours. */
@@ -32,8 +34,6 @@ enum plan_reason : uint8_t {
     PLAN_LONG_VALUE  /* It sets a value that no log entry can hold. */
 };
 
-enum { PLAN_ATOMIC_KEYS_MAX = 1024 }; /* A larger MGET, EXISTS or DEL runs key by key. */
-
 struct plan_facts {
     enum kv_op op;
     const struct kv_slice *args; /* Their number fits the operation's arity. */
@@ -45,6 +45,7 @@ struct plan_facts {
     bool is_anywhere;      /* It is a read that any replica may serve. */
     bool is_forwarded;     /* Another node has received it. */
     bool is_pinned;        /* It names its partition. */
+    bool flushes_apart;    /* A flush covers only this node's slots, or the cluster is below feature level 7. */
     bool spans_partitions; /* Its keys lie in several known partitions. */
     /* Only txn/ decodes a transaction. So the plan is PLAN_BATCH at first, and txn/ asks again with this fact. */
     const struct txn_plan *transaction;

@@ -5,6 +5,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/map.h"
 #include "server/cluster/net/peer_clock.h"
+#include "server/core/feature.h"
 
 /* Every attempt of a request begins here. This file finds its keyspace, asks the planner, and starts the plan. */
 
@@ -71,6 +72,7 @@ enum request_plan request_plan(struct request *r, struct plan_facts f)
     f.is_anywhere = request_is_anywhere(r);
     f.is_forwarded = r->body.hops > 0;
     f.is_pinned = r->body.pinned;
+    f.flushes_apart = r->body.led_only || feature_level(r->w) < FEATURE_LEVEL_TOP;
     return r->plan = plan_choose(&f);
 }
 
@@ -91,7 +93,8 @@ static enum route_choice start_plan(struct request *r, const struct kv_key_rule 
     switch (request_plan(r, (struct plan_facts){.spans_partitions = spans})) {
     case PLAN_READ:
     case PLAN_ENTRY: break;
-    case PLAN_BATCH: return w->routers->transaction(r, rule, out);
+    case PLAN_BATCH:
+    case PLAN_WHOLE: return w->routers->transaction(r, rule, out);
     case PLAN_QUORUM: w->routers->quorum(r, rule); return ROUTE_TAKEN;
     case PLAN_FAN_OUT:
         if (w->routers->fan_out(r, rule)) return ROUTE_TAKEN;

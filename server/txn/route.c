@@ -7,7 +7,7 @@
 #include "server/txn/schedule/scheduler.h"
 #include "server/txn/txn.h"
 
-/* PLAN_BATCH (request/planner.h) begins here. The transaction is decoded, and the planner is asked again. */
+/* PLAN_BATCH and PLAN_WHOLE (request/planner.h) begin here. The transaction is decoded, and the planner is asked again. */
 
 /* Returns true if the transaction is one log entry of the partition `*out`, like any other write. */
 static bool is_one_entry(struct request *r, struct txn_plan *plan, struct partition **out)
@@ -22,6 +22,7 @@ static bool is_one_entry(struct request *r, struct txn_plan *plan, struct partit
 static enum kv_err make_plan(const struct request *r, const struct kv_key_rule *rule, struct txn_plan *plan)
 {
     const struct kv_txn_command request = {r->body.op, r->body.args, r->body.arg_count};
+    if (r->plan == PLAN_WHOLE) return txn_plan_make_whole(plan, rule, &request);
     return (r->body.sequence != 0 ? txn_plan_make : txn_plan_make_unsequenced)(plan, rule, &request);
 }
 
@@ -75,7 +76,7 @@ enum route_choice txn_route(struct request *r, const struct kv_key_rule *rule, s
         route = ROUTE_TAKEN; /* An older replica could not decode the transaction. */
     } else if (plan.key_count == 0 && r->body.sequence != 0 && !plan.is_read_only) {
         txn_refuse(r, KV_BAD_ARGUMENT, "a script that may be retried must declare a key, which holds its dedup record");
-    } else if (is_one_entry(r, &plan, out)) {
+    } else if (r->plan != PLAN_WHOLE && is_one_entry(r, &plan, out)) {
         route = ROUTE_TO;
     } else if (r->body.hops > 0) { /* The sender coordinates it, once it has heard of the split. */
         request_fail(r, KV_WRONG_SHARD, NULL);

@@ -44,6 +44,7 @@ bool salvage_txn_has_lock(struct salvage *s, const struct salvage_group *g, uint
 bool salvage_txn_is_held_back(struct salvage *s, const struct salvage_group *g, const struct command *c)
 {
     const struct kv_op_info *info = kv_op_info(c->op);
+    if (c->op == KV_OP_SPLIT) return salvage_txn_has_lock(s, g, TXN_STEP_FLUSHES);
     return info != NULL && (info->key_first != 0 || kv_op_has(c->op, KV_CMD_FLUSH)) &&
            salvage_txn_has_lock(s, g, TXN_STEP_RESERVES);
 }

@@ -562,6 +562,13 @@ enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, co
 {
     *out = (struct txn_result){0};
     overlay_init(&out->effects, context->state);
+    if (p->is_divided) {
+        out->value = p->listings->reply;
+        out->reply.value = kv_buf_slice(&out->value);
+        p->listings->reply = (struct kv_buf){0};
+        assert(out->value.size > 0);
+        return KV_OK;
+    }
     out->effects.touched_bytes_max = server_limits.txn_work_bytes;
     out->effects.hides_rows = stops_late(context) || MUTANT(work_limit_hides_rows);
     out->effects.remembers_gaps = entry_has(context, ENTRY_PARTIAL_READS);

@@ -120,6 +120,7 @@ enum kv_err txn_listings_fill_keys(struct txn_listings *l, struct kv_slice reply
 void txn_listings_forget_keys(struct txn_listings *l)
 {
     struct txn_listing *listing;
+    kv_buf_free(&l->reply);
     if (l->all.size == 0) return;
     for (uint32_t i = 0; (listing = listing_at(l, i)) != NULL; i++)
         if (is_of_keys(listing))
@@ -133,6 +134,7 @@ void txn_listings_forget_keys(struct txn_listings *l)
 void txn_listings_free(struct txn_listings *l)
 {
     kv_buf_free(&l->all);
+    kv_buf_free(&l->reply);
     kv_arena_free(&l->memory);
     kv_arena_free(&l->key_memory);
     *l = (struct txn_listings){.miss_count = l->miss_count};
@@ -403,11 +405,12 @@ static void need_permit(struct txn_listings *l, enum kv_op flush)
 
 static bool run_flush(struct txn_listing_run *run, enum kv_op flush)
 {
+    exec_reply_ok(run->x);
+    if (run->plan->is_flush) return true;
     need_permit(run->plan->listings, flush);
     struct query q = query_all(EVERY_KEY);
     bool fits = collect(run, &q);
     run->doomed = q.keys;
-    exec_reply_ok(run->x);
     return fits;
 }
 

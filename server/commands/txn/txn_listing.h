@@ -22,6 +22,7 @@ struct txn_listing {
 
 struct txn_listings {     /* zeroed at first, but for miss_count */
     uint32_t *miss_count; /* raised by a command that needs a listing which is not here yet */
+    struct kv_buf reply;  /* This is the reply of a divided read (txn_plan.h), until its execution takes it. */
     /* private */
     struct kv_buf all; /* of txn_listing */
     struct txn_listing permit;
@@ -44,7 +45,7 @@ enum kv_err txn_listings_fill_keys(struct txn_listings *l, struct kv_slice reply
 void txn_listings_forget_keys(struct txn_listings *l); /* they are all wanted again */
 static inline size_t txn_listings_bytes(const struct txn_listings *l)
 {
-    return l->memory.size + l->key_memory.size;
+    return l->memory.size + l->key_memory.size + l->reply.size;
 }
 void txn_listings_free(struct txn_listings *l);
 

@@ -153,7 +153,7 @@ struct txn_lock participant_new_lock(const struct participant *p, uint32_t flags
 {
     struct txn_step holder = {.id = p->step.id, .node = p->step.node, .ttl_ms = p->step.ttl_ms};
     holder.primary = p->step.primary;
-    holder.flags = flags | (p->step.flags & TXN_STEP_MAY_BE_LARGE);
+    holder.flags = flags | (p->step.flags & (TXN_STEP_MAY_BE_LARGE | TXN_STEP_FLUSHES));
     return (struct txn_lock){.grant = p->x->version, .since_ms = p->x->clock_ms, .step = holder};
 }
 
@@ -216,16 +216,21 @@ void exec_txprepare(struct exec *x, const struct kv_slice *a, uint32_t n)
     }
 }
 
-static void apply_changes(struct exec *x, struct kv_slice effects)
+/* No split divides a partition that a flush has locked, but a RECLAIM may have taken its end away. */
+static void apply_changes(struct exec *x, const struct txn_lock *lock, struct kv_slice effects)
 {
-    for (struct store_op op; txn_change_next(&effects, &op); x->work++) exec_emit(x, &op);
+    bool flushes = (lock->step.flags & TXN_STEP_FLUSHES) != 0;
+    for (struct store_op op; txn_change_next(&effects, &op); x->work++) {
+        if (flushes && op.kind == STORE_DELETE_RANGE && !kv_range_has(x->range, op.range.to)) op.range.to = x->range.to;
+        exec_emit(x, &op);
+    }
     events_take_trailer(x, effects);
 }
 
 static void apply_effects(struct participant *p, const struct txn_lock *lock, const struct txn_item *item)
 {
-    if (!MUTANT(txn_drops_prepared)) apply_changes(p->x, txn_lock_effects(lock, p->step.flags));
-    apply_changes(p->x, item->data);
+    if (!MUTANT(txn_drops_prepared)) apply_changes(p->x, lock, txn_lock_effects(lock, p->step.flags));
+    apply_changes(p->x, lock, item->data);
 }
 
 /* Applies the effects of the local keys and unlocks them. Votes stay, since recovery takes a missing vote for a no. */
@@ -286,6 +291,7 @@ void exec_txcommit(struct exec *x, const struct kv_slice *a, uint32_t n)
         apply_effects(&p, &lock, &primary);
         if (has_votes) outcome.version = lock.grant;
         participant_remember(&p, primary.key, outcome);
+        lock.step.flags &= ~(uint32_t)TXN_STEP_FLUSHES;
         lock.step.flags |= TXN_STEP_COMMITTED | (p.step.flags & TXN_STEP_BY_VOTES);
         lock.step.items = has_votes ? kv_slice(p.local.data, p.local.size + p.remote.size) : p.remote;
         if (keeps_record) txn_lock_put(x, primary.key, &lock);

@@ -183,6 +183,12 @@ static void sort_distinct(struct txn_plan *p)
     p->key_count = last + 1;
 }
 
+static uint32_t found_keys_max(void)
+{
+    return server_limits.txn_found_keys > server_limits.txn_keys ? server_limits.txn_found_keys
+                                                                 : server_limits.txn_keys;
+}
+
 static enum kv_err finish_keys(struct txn_plan *p, uint32_t keys_max)
 {
     if (p->key_count > 0) sort_distinct(p);
@@ -204,7 +210,8 @@ static enum kv_err make(struct txn_plan *p, const struct kv_key_rule *rule, cons
     bool is_keyless = mentions == 0 && p->finds_keys && p->body.idempotency_key.size == 0; /* its commands name none */
     if (is_keyless && !needs_first_key) return KV_OK;
     err = add_all(p, rule, request->op == KV_OP_TXN ? request->args[0] : kv_txn_first_key(&p->body));
-    return err == KV_OK ? finish_keys(p, server_limits.txn_keys) : err;
+    bool is_deletion = kv_op_has(request->op, KV_CMD_PER_KEY) && !p->is_read_only; /* It needs no values. */
+    return err == KV_OK ? finish_keys(p, is_deletion ? found_keys_max() : server_limits.txn_keys) : err;
 }
 
 enum kv_err txn_plan_make(struct txn_plan *p, const struct kv_key_rule *rule, const struct kv_txn_command *request)
@@ -216,6 +223,22 @@ enum kv_err txn_plan_make_unsequenced(struct txn_plan *p, const struct kv_key_ru
                                       const struct kv_txn_command *request)
 {
     return make(p, rule, request, false);
+}
+
+/* A flush keeps its dedup record at the start of its keyspace, which no split or merge moves. */
+enum kv_err txn_plan_make_whole(struct txn_plan *p, const struct kv_key_rule *rule,
+                                const struct kv_txn_command *request)
+{
+    bool is_flush = kv_op_has(request->op, KV_CMD_FLUSH);
+    struct kv_key start;
+    *p = (struct txn_plan){.is_flush = is_flush, .is_divided = !is_flush, .is_read_only = !is_flush, .key_capacity = 1};
+    if (decode(p, request) != KV_OK || (p->keys = kv_arena_alloc(&p->memory, sizeof *p->keys)) == NULL)
+        return KV_NO_MEMORY;
+    if (!is_flush) return KV_OK;
+    kv_key_start(rule->kind, rule->keyspace, &start);
+    enum kv_err err = add_encoded(p, &start, false);
+    p->first_key = p->keys[0].key;
+    return err;
 }
 
 enum { FOUND_KEY_BYTES_MAX = 16 << 20 }; /* no commit could name more */
@@ -237,8 +260,7 @@ enum kv_err txn_plan_extend(struct txn_plan *p, struct kv_slice items)
     for (uint32_t i = 0; i < p->key_count; i++) key_bytes += p->keys[i].key.size;
     if (key_bytes > FOUND_KEY_BYTES_MAX)
         return refuse(p, KV_TOO_BIG, "the keys of the transaction exceed %s", limit_text(FOUND_KEY_BYTES_MAX).text);
-    uint32_t found_max = server_limits.txn_found_keys;
-    return finish_keys(p, found_max > server_limits.txn_keys ? found_max : server_limits.txn_keys);
+    return finish_keys(p, found_keys_max());
 }
 
 void txn_plan_free(struct txn_plan *p)

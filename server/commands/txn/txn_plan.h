@@ -42,6 +42,9 @@ struct txn_plan {
     bool finds_keys;                 /* some command finds or lists keys, so it needs a batch */
     /* A read in the plan may need more memory than a replica has, or may ask when a key was used. */
     bool has_unloggable_read;
+    /* txn_plan_make_whole() sets one of these two. Such a plan has its batch to itself. */
+    bool is_flush;                   /* Its effects are one range deletion for each partition. */
+    bool is_divided;                 /* It has no keys, and gets its reply with its listings (txn_listing.h). */
     bool runs_at_leader;             /* set by the router: only that keeps it from being a log entry of its own */
     bool is_undecoded;               /* KV_TOO_BIG came from decoding, where it may also be a lack of memory */
     struct kv_arena memory;
@@ -54,6 +57,9 @@ enum kv_err txn_plan_make(struct txn_plan *p, const struct kv_key_rule *rule, co
 /* The same for a request without a sequence number. It has no dedup record, so it needs only the keys it names. */
 enum kv_err txn_plan_make_unsequenced(struct txn_plan *p, const struct kv_key_rule *rule,
                                       const struct kv_txn_command *request);
+/* Plans a flush, or a read of many keys, that locks whole partitions instead of keys. Returns KV_OK or KV_NO_MEMORY. */
+enum kv_err txn_plan_make_whole(struct txn_plan *p, const struct kv_key_rule *rule,
+                                const struct kv_txn_command *request);
 void txn_plan_free(struct txn_plan *p);
 bool txn_allows(enum kv_op op); /* as a command of a transaction */
 bool txn_finds_keys(const struct kv_txn_command *c); /* it may use keys that it does not name */

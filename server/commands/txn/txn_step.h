@@ -64,7 +64,10 @@ enum txn_step_flag {
     /* TXLOCK: KV_CONFLICT rather than wait with a reservation, or with locks for a large command. */
     TXN_STEP_YIELDS = 256,
     TXN_STEP_MAY_BE_LARGE = 512, /* TXLOCK, and in a row: its command may turn out to be a large one */
-    TXN_STEP_REHEARSAL = 32,     /* TXFETCH, never sent: check neither locks nor versions */
+    /* TXLOCK, and in a row: the lock stops all reads, writes, other locks and splits of its partition. The effects of
+     * its key may delete any range of that partition. This flag needs feature level 7. */
+    TXN_STEP_FLUSHES = 0x400000,
+    TXN_STEP_REHEARSAL = 32, /* TXFETCH, never sent: check neither locks nor versions */
 
     /* The following flags belong to transactions with votes (txn_vote.h). */
     TXN_STEP_VOTE = 0x400,         /* The row is a vote; the TXLOCK casts one; the TXFORGET deletes some. */

@@ -19,7 +19,7 @@ static struct kv_keys keys_of(const struct request *r)
 bool pop_spans_partitions(const struct request *r)
 {
     struct kv_keys keys = keys_of(r);
-    if (keys.count < 2 || keys.count > PLAN_ATOMIC_KEYS_MAX || keyspaces_is_ap(r->w, r->body.keyspace)) return false;
+    if (keys.count < 2 || keyspaces_is_ap(r->w, r->body.keyspace)) return false;
     const struct kv_key_rule *rule = &kv_key_rule_default;
     if (r->body.keyspace != KV_KEYSPACE_DEFAULT) {
         const struct kv_keyspace *k = keyspaces_find(r->w, r->body.keyspace);

@@ -114,10 +114,12 @@ static void reply_for_several(const struct coordinator *c, struct txn_member *m)
     struct kv_reply reply = {.phase = m->plan.is_read_only ? KV_PHASE_READ : KV_PHASE_APPLY};
     struct kv_buf receipt = {0};
     if (m->plan.first_key.size > 0) reply.partition = p == nullptr ? UINT32_MAX : p->id;
-    if (p != nullptr && c->large == nullptr) /* The refused first attempt of a large command has been counted. */
+    /* The refused first attempt of a large command has been counted, and the key of a flush is no user's. */
+    bool counts = c->large == nullptr && !m->plan.is_flush;
+    if (p != nullptr && counts)
         meter_count(m->w, (struct meter_partition){.id = p->id, .keyspace = p->keyspace, .range_epoch = p->range_epoch},
                     m->plan.first_key, m->has_effects);
-    if (c->large == nullptr) load_count_coordinated(m->w, m->kind, &m->plan, m->result.found);
+    if (counts) load_count_coordinated(m->w, m->kind, &m->plan, m->result.found);
     if ((m->plan.body.flags & KV_TXN_RECEIPT) != 0) write_receipt(c, m, &receipt);
     reply.detail = kv_buf_slice(&receipt);
     if (m->result.version_key.size > 0)
@@ -198,6 +200,8 @@ enum kv_err coordinator_attach_effects(struct coordinator *c)
 static enum commit_event do_attach(struct coordinator *c)
 {
     assert(c->space.cache.miss_count == 0);
+    /* A repeated flush has found its dedup record, and deletes nothing. */
+    c->space.plan.is_flush &= txn_member_at(c->batch.members.next)->result.has_flushed;
     txn_workspace_note_bases(&c->space);
     txn_cache_clear(&c->space.cache);
     enum kv_err err = coordinator_attach_effects(c);
@@ -229,7 +233,7 @@ static enum commit_event do_commit(struct coordinator *c)
 
 static enum commit_event do_remember(struct coordinator *c)
 {
-    txn_workspace_keep_recent(&c->space, c->clock_ms);
+    if (!c->space.plan.is_flush) txn_workspace_keep_recent(&c->space, c->clock_ms);
     return ON_NONE;
 }
 
@@ -455,7 +459,8 @@ void txn_batch_start(struct txn_batch *b, struct group *leader)
     c->latest_ms = worker_event_wall_ms(w);
     c->value_bytes_max = (uint32_t)w->config->value_max;
     enum kv_err err = leader == nullptr ? collect_keys(c) : KV_OK;
-    c->machine.lists_keys = leader == nullptr && txn_listings_wanted_keys(&first->listings) != nullptr;
+    c->machine.lists_keys = first->plan.is_flush || first->plan.is_divided ||
+                            (leader == nullptr && txn_listings_wanted_keys(&first->listings) != nullptr);
     c->machine.mode = mode_of(c);
     coordinator_run(c, err == KV_OK ? ON_OK : coordinator_fail(c, err));
 }

@@ -68,7 +68,10 @@ enum commit_event gather_listing_ended(struct coordinator *c)
     if (reply->err == KV_TOO_BIG)
         (void)snprintf(c->space.plan.error, sizeof c->space.plan.error, "%.*s", (int)reply->detail.size,
                        (const char *)reply->detail.data);
-    return reply->err == KV_OK ? ON_OK : coordinator_fail(c, reply->err);
+    enum kv_err err = reply->err;
+    if (err == KV_OK && c->space.plan.is_flush && c->machine.state == COMMIT_LISTING)
+        err = txn_plan_extend(&c->space.plan, listing_partitions(c->listing));
+    return err == KV_OK ? ON_OK : coordinator_fail(c, err);
 }
 
 /* ---- reading ---- */
@@ -139,6 +142,7 @@ void gather_name_attempt(struct coordinator *c)
         const struct txn_member *m = txn_member_at(at);
         if (may_add_data(m)) d->header.flags |= TXN_STEP_ADDS_DATA;
         if (kv_op_has(m->op, KV_CMD_LARGE)) d->header.flags |= TXN_STEP_MAY_BE_LARGE;
+        if (m->plan.is_flush) d->header.flags |= TXN_STEP_FLUSHES;
     }
 }
 

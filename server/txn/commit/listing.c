@@ -23,8 +23,7 @@ struct txn_listing_attempt {
     struct txn_member *member;
     enum stage stage;
     uint64_t start_ns;
-    struct kv_key end;  /* of the keyspace */
-    struct kv_buf keys; /* txn_items that hold the keys of the slots */
+    struct kv_buf keys; /* The slots borrow these txn_items. The data of each is the end of the range that it locks. */
     enum kv_err err;
     char detail[160];
 };
@@ -42,21 +41,50 @@ static void fail(struct txn_listing_attempt *a, enum kv_err err, struct kv_slice
 
 /* ---- locking ---- */
 
-/* The map may be stale or have gaps. The answers show whether the slots have reached every partition. */
+static void add_all_partitions(struct txn_listing_attempt *a)
+{
+    struct kv_key from, end;
+    kv_key_start(a->member->kind, a->driver.keyspace, &from);
+    kv_key_end(a->member->kind, a->driver.keyspace, &end);
+    for (struct kv_slice at = kv_key_slice(&from), to; kv_slice_cmp(at, kv_key_slice(&end)) < 0; at = to) {
+        const struct partition *p = request_partition(a->driver.w, at);
+        const struct descriptor *known = p == NULL ? NULL : map_descriptor(p);
+        to = kv_key_slice(known != NULL && kv_slice_cmp(kv_key_slice(&known->to), at) > 0 ? &known->to : &end);
+        txn_item_put(&a->keys, &(struct txn_item){.key = at, .data = to});
+    }
+}
+
+static enum kv_err add_partitions_of_keys(struct txn_listing_attempt *a)
+{
+    const struct kv_request *read = &a->member->request->body;
+    const struct kv_key_rule *rule = txn_rule(a->driver.w, a->driver.keyspace);
+    struct kv_map added = {0};
+    enum kv_err err = rule != NULL ? KV_OK : KV_NO_KEYSPACE;
+    for (uint32_t i = 0; i < read->arg_count && err == KV_OK; i++) {
+        struct partition *p = NULL;
+        if (request_partition_of(a->driver.w, rule, read->args[i], &p) != KV_OK) err = KV_CONFLICT;
+        if (err != KV_OK || kv_map_get(&added, p->id) != NULL) continue;
+        const struct descriptor *d = map_descriptor(p);
+        txn_item_put(&a->keys, &(struct txn_item){.key = kv_key_slice(&d->from), .data = kv_key_slice(&d->to)});
+        if (!kv_map_put(&added, p->id, p)) err = KV_NO_MEMORY;
+    }
+    kv_map_free(&added);
+    return err;
+}
+
+/* The map may be stale or have gaps. The answers show whether each slot has reached the whole of its range. */
 static enum kv_err make_slots(struct txn_listing_attempt *a)
 {
-    struct txn_driver *d = &a->driver;
-    struct kv_key at;
-    kv_key_start(a->member->kind, d->keyspace, &at);
-    kv_key_end(a->member->kind, d->keyspace, &a->end);
-    do {
-        const struct partition *p = request_partition(d->w, kv_key_slice(&at));
-        const struct descriptor *known = p == NULL ? NULL : map_descriptor(p);
-        txn_item_put(&a->keys, &(struct txn_item){.key = kv_key_slice(&at)});
-        if (known == NULL || kv_slice_cmp(kv_key_slice(&known->to), kv_key_slice(&at)) <= 0) break;
-        at = known->to;
-    } while (kv_slice_cmp(kv_key_slice(&at), kv_key_slice(&a->end)) < 0);
-    return !a->keys.failed && txn_driver_take_items(d, kv_buf_slice(&a->keys)) ? KV_OK : KV_NO_MEMORY;
+    enum kv_err err = KV_OK;
+    if (a->member->plan.is_divided) err = add_partitions_of_keys(a);
+    else add_all_partitions(a);
+    if (err != KV_OK) return err;
+    if (a->keys.failed || !txn_driver_take_items(&a->driver, kv_buf_slice(&a->keys))) return KV_NO_MEMORY;
+    txn_driver_sort(&a->driver, 0);
+    for (uint32_t i = 0; i < a->driver.slot_count; i++)
+        if (txn_member_end_if_lost(a->member, request_partition(a->driver.w, a->driver.slots[i].item.key)))
+            return KV_CONFLICT;
+    return KV_OK;
 }
 
 static enum kv_err answered(struct txn_driver *d, uint32_t first, struct txn_answer answer, uint32_t)
@@ -66,9 +94,9 @@ static enum kv_err answered(struct txn_driver *d, uint32_t first, struct txn_ans
     if (a->stage != STAGE_REACH && a->stage != STAGE_LOCK) return KV_OK;
     if (a->owner == NULL) return KV_CLOSED;
     for (uint32_t i = first; i < first + answer.count; i++) {
-        struct kv_slice next = i + 1 < d->slot_count ? d->slots[i + 1].item.key : kv_key_slice(&a->end);
         if (!txn_item_next(&answer.items, &item)) return KV_MALFORMED;
-        if (item.data.size > 0 && kv_slice_cmp(item.data, next) < 0) return KV_CONFLICT; /* it has been split */
+        if (item.data.size > 0 && kv_slice_cmp(item.data, d->slots[i].item.data) < 0)
+            return KV_CONFLICT; /* it has been split */
         if (a->stage == STAGE_LOCK) d->slots[i].item.grant = item.grant;
     }
     if (a->stage == STAGE_LOCK)
@@ -102,29 +130,39 @@ static void listed(struct request *r, const struct kv_reply *reply)
     txn_driver_wake(&a->driver);
     if (a->owner == NULL) return;
     fail(a, reply->err, reply->err == KV_OK ? kv_str("") : reply->detail);
-    if (a->err == KV_OK) a->err = txn_listings_fill_keys(&a->member->listings, reply->value);
+    struct txn_listings *listings = &a->member->listings;
+    if (a->err == KV_OK && !a->member->plan.is_divided) a->err = txn_listings_fill_keys(listings, reply->value);
+    else if (a->err == KV_OK) kv_buf_append_slice(&listings->reply, reply->value);
+    if (listings->reply.failed) a->err = KV_NO_MEMORY;
     if (a->err == KV_TOO_BIG && a->detail[0] == '\0')
         (void)snprintf(a->detail, sizeof a->detail,
                        "transaction lists more than %s of key names; next: SCAN outside it",
                        limit_text(server_limits.txn_read_bytes).text);
 }
 
+/* Returns the next read that the transaction needs. Its op is KV_OP_NONE if there is none. */
+static struct kv_txn_command next_read(const struct txn_member *m)
+{
+    if (m->plan.is_divided && m->listings.reply.size == 0) return m->plan.body.commands[0];
+    const struct txn_listing *wanted = txn_listings_wanted_keys(&m->listings);
+    if (wanted == NULL) return (struct kv_txn_command){};
+    if (wanted->question.op != KV_OP_NONE) return wanted->question;
+    return (struct kv_txn_command){wanted->is_count ? KV_OP_DBSIZE : KV_OP_KEYS, &wanted->pattern, !wanted->is_count};
+}
+
 /* False: nothing is left to list, or the attempt has failed. */
 static bool list_next(struct txn_listing_attempt *a)
 {
-    const struct txn_listing *wanted = txn_listings_wanted_keys(&a->member->listings);
-    if (wanted == NULL) return false;
-    struct subrequest s = {.op = KV_OP_KEYS, .args = &wanted->pattern, .arg_count = 1, .done = listed, .owner = a};
-    if (wanted->is_count || wanted->question.op != KV_OP_NONE) {
-        s.op = wanted->is_count ? KV_OP_DBSIZE : wanted->question.op;
-        s.arg_count = 0;
-    }
+    struct kv_txn_command read = next_read(a->member);
+    if (read.op == KV_OP_NONE) return false;
+    struct subrequest s = {.op = read.op, .args = read.args, .arg_count = read.arg_count, .done = listed, .owner = a};
     struct request *r = subrequest_make(a->member->request, s);
     if (r == NULL) {
         fail(a, KV_BUSY, kv_str("the node is over limit.queue"));
         return false;
     }
     r->patient_ns = 0; /* The transaction waits for a lost partition later, without its locks. */
+    r->reason = PLAN_LOCKED;
     a->stage = STAGE_LIST;
     if (request_own(r)) request_start(r);
     return true;
@@ -220,6 +258,11 @@ struct kv_reply listing_result(const struct txn_listing_attempt *a)
 {
     assert(a->stage == STAGE_IDLE);
     return (struct kv_reply){.err = a->err, .phase = KV_PHASE_READ, .detail = kv_str(a->detail)};
+}
+
+struct kv_slice listing_partitions(const struct txn_listing_attempt *a)
+{
+    return kv_buf_slice(&a->keys);
 }
 
 const struct txn_id *listing_lock_id(const struct txn_listing_attempt *a)

@@ -14,6 +14,10 @@
  * If the check passes, no key has changed from before the listing until the check began. At that moment the transaction
  * also held all its key locks, so that is where it stands in the serial order.
  *
+ * Two kinds of commands take the same steps (txn_plan_make_whole()). A divided read locks only the partitions of its
+ * keys, and its listing is the read itself. A flush lists nothing. It locks the first key of each partition with
+ * TXN_STEP_FLUSHES, which keeps the whole partition locked until the commit is resolved, whichever nodes fail.
+ *
  * It locks nothing before all partitions have answered, so that one which is down holds up no write to the others. */
 struct txn_listing_attempt;
 
@@ -26,6 +30,9 @@ bool listing_is_pending(const struct txn_listing_attempt *a);
 /* The result of the beginning or the check, with its detail. KV_CONFLICT: the transaction should try again.
  * KV_TOO_BIG: it breaks the limit that the detail names. */
 struct kv_reply listing_result(const struct txn_listing_attempt *a);
+/* Returns txn_items with the first key of each partition, as far as this node's map had them. They may be more than
+ * there are partitions, but no partition begins between two of them. */
+struct kv_slice listing_partitions(const struct txn_listing_attempt *a);
 /* Its partition locks let the key locks with this id pass. NULL: there is no attempt. */
 const struct txn_id *listing_lock_id(const struct txn_listing_attempt *a);
 #endif

@@ -15,7 +15,7 @@ enum { LAST_WAIT_MS = 100 }; /* A shorter wait could only replace an error by a 
 static bool hash_keys(struct txn_member *m)
 {
     uint32_t count = m->plan.key_count < TXN_SHARING_KEYS_MAX ? m->plan.key_count : TXN_SHARING_KEYS_MAX;
-    if (m->request_bytes > TXN_SHARING_BYTES_MAX || count < m->plan.key_count) m->share_max = 1;
+    if (m->request_bytes > TXN_SHARING_BYTES_MAX || count < m->plan.key_count || m->plan.is_flush) m->share_max = 1;
     m->hash_count = 0;
     if (count == 0) return true;
     m->hashes = kv_arena_alloc(&m->plan.memory, count * sizeof *m->hashes);

@@ -85,10 +85,10 @@ void txn_member_free(struct txn_member *m); /* Frees its parts, and sends no rep
 size_t txn_member_bytes(const struct txn_member *m);
 bool txn_member_uses(const struct txn_member *m, uint64_t hash);
 enum txn_lane txn_member_lane(const struct txn_member *m);
-/* A read of values that are too large for one transaction may fetch them key by key. */
+/* A read that is too large for one transaction may start again, and lock whole partitions. */
 static inline bool txn_member_may_read_in_parts(const struct txn_member *m)
 {
-    return kv_op_has(m->op, KV_CMD_PER_KEY) && !kv_op_has(m->op, KV_CMD_BLIND) && !m->guest.is_guest;
+    return kv_op_has(m->op, KV_CMD_PER_KEY) && !kv_op_writes(m->op) && !m->plan.is_divided && !m->guest.is_guest;
 }
 /* Returns whether the member is a plain command that joined a batch only because of its pipeline. A write that may have
  * been applied must stay in batches, since only a batch finds its dedup record. */

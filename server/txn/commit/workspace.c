@@ -41,6 +41,7 @@ enum kv_err txn_workspace_add_plan(struct txn_workspace *s, const struct txn_pla
     all->adds_data |= plan->adds_data;
     all->script_may_add_data |= plan->script_may_add_data;
     all->finds_keys |= plan->finds_keys;
+    all->is_flush |= plan->is_flush;
     for (const struct txn_key *k = plan->keys; k < plan->keys + plan->key_count; k++) {
         struct kv_slice copy = kv_arena_copy(&all->memory, k->key);
         if (copy.data == NULL) return KV_NO_MEMORY;
@@ -332,9 +333,25 @@ static bool add_change(struct txn_workspace *s, const struct store_op *change)
     return true;
 }
 
+/* The keys of a flush are the starts of the partitions, and each deletes the rows up to the next. */
+static void add_flush(struct txn_workspace *s)
+{
+    const struct txn_key *last = &s->plan.keys[s->plan.key_count - 1];
+    struct kv_key end;
+    kv_key_end(s->cache.kind, s->driver->keyspace, &end);
+    for (const struct txn_key *k = s->plan.keys; k <= last; k++) {
+        struct store_op all = {.kind = STORE_DELETE_RANGE, .row.class = STORE_DATA};
+        all.range = (struct kv_range){k->key, k < last ? k[1].key : kv_key_slice(&end)};
+        txn_change_put(&s->data[k->slot].bytes, &all);
+        all.row.class = STORE_ELEMENTS;
+        txn_change_put(&s->data[k->slot].bytes, &all);
+    }
+}
+
 enum kv_err txn_workspace_attach_effects(struct txn_workspace *s, struct overlay *effects, struct kv_slice writes)
 {
     data_clear(s);
+    if (s->plan.is_flush) add_flush(s);
     for (const struct overlay_change *change = effects->first; change != NULL; change = change->next)
         if ((writes.size == 0 || change->op.row.class != STORE_DATA) && !add_change(s, &change->op))
             return KV_NO_MEMORY;

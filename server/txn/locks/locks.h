@@ -57,6 +57,7 @@ struct group_locks {
     struct deletions deletions;
     struct partition_lock whole;
     uint32_t long_count, reserving_count; /* locks of large commands (commands/bulk/staging.h) */
+    uint32_t flush_count;                 /* This many locks have TXN_STEP_FLUSHES. */
     uint64_t prolong_ns;
     struct lock_turns *turns; /* turns.h; NULL: no one-phase batch has run lately */
 
@@ -81,7 +82,7 @@ void locks_free(struct group *g);                               /* waiting reque
 void locks_observe(struct group *g, enum kv_op op, const struct store_op *ops, uint32_t count); /* of every entry */
 struct lock *locks_find(struct group *g, struct kv_slice key);
 bool locks_is_taken(struct group *g, uint64_t hash); /* by a lock that is no commit record, or with its partition */
-bool locks_of_others_stop_reads(struct group *g, const struct txn_id *own);
+bool locks_of_others_stop_listing(struct group *g, const struct txn_id *own);
 /* All locks, in no order: start with *cursor 0 and `previous` NULL. NULL at the end. */
 struct lock *locks_next(struct group *g, uint32_t *cursor, const struct lock *previous);
 /* The row of a lock, valid until the next entry is applied. False: the replica is damaged, and has been stopped. */

@@ -6,7 +6,7 @@
 
 bool partition_is_locked(const struct group *g)
 {
-    return g->locks != NULL && g->locks->whole.is_held;
+    return g->locks != NULL && (g->locks->whole.is_held || g->locks->flush_count > 0);
 }
 
 /* Takes the first item off `items` if it is in the partition's range. */
@@ -96,7 +96,7 @@ enum kv_err partition_lock_execute_check(struct group *g, const struct command *
     for (rest = step.items; x->err == KV_OK && next_local(g, &rest, &item);) {
         if (txn_is_passed_over(item.grant) || MUTANT(txn_listing_unchecked)) continue;
         bool is_unchanged = item.grant.epoch == g->descriptor.range_epoch && item.grant.index >= lock->changed_index;
-        if (!is_unchanged || locks_of_others_stop_reads(g, &step.id)) x->err = KV_CONFLICT;
+        if (!is_unchanged || locks_of_others_stop_listing(g, &step.id)) x->err = KV_CONFLICT;
     }
     if (x->err == KV_OK) put_answer(g, step.items, x->reply);
     return KV_OK;

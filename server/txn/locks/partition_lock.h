@@ -22,7 +22,7 @@ struct partition_lock {
     uint64_t changed_index; /* On every replica, no key has changed in a later entry. Expiry counts as no change. */
 };
 
-bool partition_is_locked(const struct group *g);
+bool partition_is_locked(const struct group *g); /* Tests for this lock, and for one with TXN_STEP_FLUSHES. */
 void partition_lock_serve(struct group *g, struct request *r);                                      /* TXPARTLOCK */
 enum kv_err partition_lock_execute_check(struct group *g, const struct command *c, struct exec *x); /* TXPARTCHECK */
 

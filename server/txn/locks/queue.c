@@ -31,6 +31,8 @@
  * (10) A write that adds data also waits here for room in its keyspace's budget (eviction/quota.h).
  * (11) A prepare follows the resolve of its keys in the log, without waiting for that to be applied. The keys would
  *     then never be free, so it does wait if another request or a one-phase batch wants one of them.
+ * (12) While a flush has locked the partition, only its own locks go on. A split waits too, since it would leave the
+ *     right side without that lock.
  * The queue is bounded by limit.queue, and each wait by its request's deadline. */
 enum {
     KEEP_MS = 150,  /* (6) */
@@ -46,7 +48,7 @@ struct lock_waiter {
     enum access access;
     struct txn_id id; /* ACCESS_LOCK, ACCESS_PARTITION */
     uint32_t node;
-    bool holds_locks, never_waits, tries, votes, yields, has_rival, awaits_records;
+    bool holds_locks, never_waits, tries, votes, yields, has_rival, awaits_records, flushes;
     struct txn_awaited awaited; /* when it was last looked at */
     uint64_t kept_ns; /* (6): without a request it stays until then; 0: it does not */
     uint64_t record_ns; /* (7): when it gives up on the commit record that it has met; 0: it has met none */
@@ -104,6 +106,7 @@ static struct lock_waiter *waiter_of_step(struct group *g, const struct command 
     w->node = step.node;
     w->tries = (step.flags & TXN_STEP_TRY) != 0;
     w->votes = (step.flags & TXN_STEP_VOTE) != 0;
+    w->flushes = (step.flags & TXN_STEP_FLUSHES) != 0;
     if (w->tries && w->access == ACCESS_READ) w->access = ACCESS_NONE;
     w->yields = (step.flags & TXN_STEP_YIELDS) != 0 && step.id.grant.index != 0;
     w->never_waits = w->access == ACCESS_LOCK && (step.flags & TXN_STEP_NO_WAIT) != 0;
@@ -140,7 +143,8 @@ static bool needs_all_keys(struct group *g, const struct request *r)
 {
     struct element_key anchor;
     if (r->body.op == KV_OP_ARCHIVELOAD) return !hold_is_on(g->descriptor.hold) && locks_of(g)->long_count == 0;
-    return r->body.op == KV_OP_SPLIT && element_boundary_cuts(g->rule.kind, r->body.args[0], &anchor);
+    if (r->body.op != KV_OP_SPLIT) return false;
+    return locks_of(g)->flush_count > 0 || element_boundary_cuts(g->rule.kind, r->body.args[0], &anchor);
 }
 
 /* NULL: the request has failed. */
@@ -283,7 +287,7 @@ static void claim(struct lock_waiter *w)
     uint32_t count = may_wait_long ? 0 : w->count;
     bool is_noted = true;
     for (uint32_t i = 0; is_noted && i < count; i++) is_noted = kv_map_put(&l->claims, w->hashes[i], l);
-    bool needs_all = w->access == ACCESS_FLUSH || w->access == ACCESS_PARTITION;
+    bool needs_all = w->access == ACCESS_FLUSH || w->access == ACCESS_PARTITION || w->flushes;
     if (needs_all || !is_noted) l->is_all_claimed = true; /* without memory, until the next pass */
 }
 
@@ -300,7 +304,7 @@ static bool awaits_partition(struct lock_waiter *w)
     struct group *g = w->g;
     const struct group_locks *l = g->locks;
     if (holds_partition(w)) return g->applied < l->whole.last_index;
-    if (!knows_all_locks(g) || l->is_all_claimed || l->proposed != NULL || locks_of_others_stop_reads(g, &w->id))
+    if (!knows_all_locks(g) || l->is_all_claimed || l->proposed != NULL || locks_of_others_stop_listing(g, &w->id))
         return true;
     partition_lock_take(g, w->request);
     return g->applied < l->whole.last_index;
@@ -310,6 +314,7 @@ static bool awaits_locks(struct lock_waiter *w)
 {
     struct group *g = w->g;
     const struct kv_slice *args = w->request->body.args;
+    if (g->locks->flush_count > 0 && !w->flushes) return true; /* (12) */
     if (w->access == ACCESS_WRITE && follows_waiter(w)) return true;
     if (w->tries && w->access == ACCESS_LOCK) /* before its first lock it may wait for a flush */
         return !knows_all_locks(g) || awaits_leaving_lock(w) || turns_hold(g, w->hashes, w->count) ||
@@ -338,10 +343,18 @@ static bool must_wait(struct lock_waiter *w)
     return lacks_room;
 }
 
+static bool is_lock_of_flush(const struct command *c)
+{
+    struct txn_step step;
+    return c->op == KV_OP_TXLOCK && txn_step_parse(c->args[1], &step) && (step.flags & TXN_STEP_FLUSHES) != 0;
+}
+
 bool locks_block(struct group *g, const struct command *c)
 {
     enum access access = access_of(c->op);
-    if (access == ACCESS_NONE || access == ACCESS_LOCK || locks_of(g)->table.count == 0) return false;
+    if (access == ACCESS_NONE && c->op != KV_OP_SPLIT) return false;
+    if (locks_of(g)->flush_count > 0) return !is_lock_of_flush(c); /* (12) */
+    if (access == ACCESS_NONE || access == ACCESS_LOCK || g->locks->table.count == 0) return false;
     if (access == ACCESS_FLUSH) return has_undecided_lock(g);
     if (access == ACCESS_SCAN) return is_range_locked(g, (struct kv_range){c->args[0], c->args[1]}, UINT64_MAX);
     struct lock_waiter *w = waiter_of(g, c);

@@ -22,10 +22,11 @@ static bool row_parse(struct group *g, const struct store_row *row, struct txn_l
     return false;
 }
 
-static void count_large(struct group_locks *l, const struct lock *lock, uint32_t delta)
+static void count_kind(struct group_locks *l, const struct lock *lock, uint32_t delta)
 {
     if ((lock->flags & TXN_STEP_LONG) != 0) l->long_count += delta;
     if ((lock->flags & TXN_STEP_RESERVES) != 0) l->reserving_count += delta;
+    if ((lock->flags & TXN_STEP_FLUSHES) != 0) l->flush_count += delta;
 }
 
 static void table_remove(struct group_locks *l, struct kv_slice key)
@@ -36,7 +37,7 @@ static void table_remove(struct group_locks *l, struct kv_slice key)
     struct lock *lock = *link;
     if (lock != NULL) {
         *link = lock->chain;
-        count_large(l, lock, UINT32_MAX);
+        count_kind(l, lock, UINT32_MAX);
         kv_list_remove(&lock->among_primaries);
         free(lock);
     }
@@ -61,7 +62,7 @@ static void table_add(struct group *g, const struct store_row *row)
                           .is_primary = kv_slice_eq(row->key, stored.step.primary),
                           .is_committed = txn_lock_is_committed(&stored),
                           .key = {lock->bytes, row->key.size}};
-    count_large(g->locks, lock, 1);
+    count_kind(g->locks, lock, 1);
     if (lock->is_primary) kv_list_append(&g->locks->primaries, &lock->among_primaries);
     memcpy(lock->bytes, row->key.data, row->key.size);
     if (!kv_map_put(&g->locks->table, hash, lock)) abort();
@@ -110,7 +111,7 @@ void locks_reload(struct group *g)
         }
     kv_map_free(&g->locks->table);
     kv_list_init(&g->locks->primaries);
-    g->locks->long_count = g->locks->reserving_count = 0;
+    g->locks->long_count = g->locks->reserving_count = g->locks->flush_count = 0;
     g->locks->is_loaded = false;
 }
 
@@ -161,11 +162,14 @@ bool locks_is_taken(struct group *g, uint64_t hash)
     return partition_is_locked(g);
 }
 
-bool locks_of_others_stop_reads(struct group *g, const struct txn_id *own)
+/* A listing may pass the lock of a large command, as reads do. A flush would delete the rows that it has staged. */
+bool locks_of_others_stop_listing(struct group *g, const struct txn_id *own)
 {
+    bool flushes = locks_of(g)->flush_count > 0;
     uint32_t cursor = 0;
     for (const struct lock *lock = NULL; (lock = locks_next(g, &cursor, lock)) != NULL;)
-        if (lock_stops_reads(lock) && !txn_id_same_attempt(&lock->id, own)) return true;
+        if ((flushes ? lock_guards_key(lock) : lock_stops_reads(lock)) && !txn_id_same_attempt(&lock->id, own))
+            return true;
     return false;
 }
 

@@ -181,7 +181,6 @@ static void draw_steps(struct appender *c)
         step_set(&c->steps[i], list, all->appended[list] / APPENDS_MAX, appends ? ++all->last_element : 0);
         all->appended[list] += appends;
     }
-    if (c->form == FORM_MGET && !workload_mget_is_atomic()) c->form = FORM_MULTI;
     if (workload_below(all->x, 70) == 0) workload_reshape(all->x, all->keyspace, kv_str(c->steps[0].key));
 }
 

@@ -143,15 +143,7 @@ static void plan_transfer(struct teller *t)
 
 static void plan_audit(struct teller *t)
 {
-    struct kv_txn_command read = {KV_OP_MGET, t->bank->keys, ACCOUNTS + TELLERS};
-    struct kv_txn_body body = {.commands = &read, .command_count = 1, .flags = KV_TXN_BARE};
-    t->call = (struct kv_call){.op = read.op, .args = read.args, .arg_count = read.arg_count};
-    if (workload_mget_is_atomic()) return;
-    kv_buf_clear(&t->transfer);
-    kv_txn_encode(&body, &t->transfer);
-    t->args[0] = kv_txn_first_key(&body);
-    t->args[1] = kv_buf_slice(&t->transfer);
-    t->call = (struct kv_call){.op = KV_OP_TXN, .args = t->args, .arg_count = 2};
+    t->call = (struct kv_call){.op = KV_OP_MGET, .args = t->bank->keys, .arg_count = ACCOUNTS + TELLERS};
 }
 
 static bool open_bank(struct bank *b)

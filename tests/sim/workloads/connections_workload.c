@@ -131,7 +131,6 @@ static void draw(struct connections *all, struct transaction *t, bool is_plain, 
         s->element = ++all->last_element;
         all->appended[list]++;
     }
-    if (t->form == FORM_MGET && !workload_mget_is_atomic()) t->form = FORM_MULTI;
 }
 
 static void put(const struct transaction *t, struct kv_buf *out)

@@ -23,6 +23,7 @@
     X(caching, 20, "clients with CLIENT TRACKING keep no stale value; no keyspace event is repeated")                  \
     X(listings, 15, "KEYS, SCAN, DBSIZE and FLUSHDB in transactions; loaded scripts run on every node")                \
     X(census, 20, "transactions that create, count and flush keys; the count always equals a counter")                 \
+    X(atomic, 30, "MGET, EXISTS and DEL of any size, FLUSHDB and SCAN see an MSET whole; TIME never goes back")        \
     X(batches, 20, "pipelines of scripts on one hot key, beside plain writes and locks; in order, and once")           \
     X(adaptive, 20, "the bank in an adaptive keyspace, whose partitions its transfers merge")                          \
     X(order, 20, "pipelines that arrive slowly, beside splits, merges and large commands; writes stay in order")       \

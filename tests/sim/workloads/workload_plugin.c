@@ -32,13 +32,6 @@ uint64_t workload_below(struct workload_context *x, uint64_t n)
     return kv_random_next(&x->random) % n;
 }
 
-bool workload_mget_is_atomic(void)
-{
-    const struct server_limits *now = &server_limits, *usual = &server_limits_default;
-    return now->txn_reply_bytes == usual->txn_reply_bytes && now->txn_read_bytes == usual->txn_read_bytes &&
-           now->txn_work_bytes == usual->txn_work_bytes;
-}
-
 uint64_t workload_attempts_put_off(const struct workload_context *x)
 {
     return x->swarm->attempts_put_off;

@@ -39,8 +39,6 @@ struct workload_plugin {
 /* Fails the seed, at any time. The first failure is the one reported. */
 void workload_fail(struct workload_context *x, const char *format, ...) __attribute__((format(printf, 2, 3)));
 uint64_t workload_below(struct workload_context *x, uint64_t n); /* uniform in [0, n) */
-/* False while the seed has shrunk limits of transactions: an MGET that exceeds one runs key by key. */
-bool workload_mget_is_atomic(void);
 /* How often an outage or overload has kept a node from trying a blocking command. That may then time out with a null
  * reply, whatever its keys hold. */
 uint64_t workload_attempts_put_off(const struct workload_context *x);

@@ -1,16 +1,22 @@
 /* Retries of FLUSHDB and DEL, also after partitions have changed. */
+#include "server/core/feature.h"
 #include "tests/unit/sim/commands.h"
 
 /* A range keyspace with the keys "a" and "z", in one partition or two. */
-static void start_with_keys(uint32_t partitions)
+static void add_keys(uint32_t partitions)
 {
     struct kv_slice split = kv_str("m");
-    start((struct cluster_options){.nodes = 3});
     define_keyspace(
         KV_OP_KSCREATE,
         &(struct kv_keyspace){.name = kv_str("k"), .replicas = 3, .splits = &split, .split_count = partitions - 1});
     ck_assert_str_eq(ask(1, "SET a old"), "+OK\r\n");
     ck_assert_str_eq(ask(1, "SET z old"), "+OK\r\n");
+}
+
+static void start_with_keys(uint32_t partitions)
+{
+    start((struct cluster_options){.nodes = 3});
+    add_keys(partitions);
 }
 
 static void reshape(enum kv_op op)
@@ -89,7 +95,7 @@ START_TEST(a_half_done_del_is_completed_after_a_merge)
 }
 END_TEST
 
-enum { MANY = 2500 }; /* keys: over twice PLAN_ATOMIC_KEYS_MAX */
+enum { MANY = 2500 }; /* keys */
 
 /* Sets so many keys, which begin with "a" and "z" in turn, and returns their names. */
 static const struct kv_slice *set_many(void)
@@ -144,16 +150,23 @@ START_TEST(a_client_may_retry_a_large_del_after_a_split_or_merge)
             reshape(partitions == 1 ? KV_OP_KVSPLIT : KV_OP_KVMERGE);
         }
         ck_assert_str_eq(ask(1, "GET z1"), "$3\r\nnew\r\n");
-        defaults.sequence = 8; /* two of its parts have the same keys */
+        defaults.sequence = 8;
         ck_assert_str_eq(ask_args(1, KV_OP_DEL, repeats, MANY), ":2\r\n");
         finish();
     }
 }
 END_TEST
 
+static void stay_unfinalized(void *, struct config *c)
+{
+    c->cluster_feature_level = FEATURE_LEVEL_OLDEST;
+}
+
+/* Until the upgrade is finalized, a flush empties one partition after the other. */
 START_TEST(a_flush_that_times_out_is_uncertain)
 {
-    start_with_keys(2);
+    start((struct cluster_options){.nodes = 3, .tune = stay_unfinalized});
+    add_keys(2);
     sim_host_pause(cluster_host(cluster, leader_of("z")), KV_MS(300));
     defaults.deadline_ms = 100;
     ask(1 + leader_of("z") % 3, "FLUSHDB");

@@ -4,7 +4,7 @@
 #include "server/commands/txn/txn_plan.h"
 #include "tests/unit/unit.h"
 
-enum { MOST = PLAN_ATOMIC_KEYS_MAX, BULK = MOST + 2 };
+enum { MOST = KV_TXN_KEYS_MAX, BULK = MOST + 2 };
 #define WORD(text) {(const uint8_t *)text, sizeof text - 1}
 static const struct kv_slice by_pattern[] = {WORD("k"), WORD("BY"), WORD("weight_*")};
 static const struct kv_slice by_nothing[] = {WORD("k"), WORD("BY"), WORD("nosort")};
@@ -56,20 +56,24 @@ static const struct {
     ROW(BATCH, TXN, .transaction = &script),
     ROW(BATCH, TXN, .transaction = &large_reader),
 
-    /* Commands on a whole keyspace, bulk operations and stale reads are divided. */
+    /* Reads of a whole keyspace and stale reads are divided. */
     ROW(FAN_OUT, KEYS, .arg_count = 1),
-    ROW(FAN_OUT, FLUSHDB, .arg_count = 1, .is_pinned = true),
+    ROW(FAN_OUT, FLUSHDB, .arg_count = 1, .flushes_apart = true),
     ROW(FAN_OUT, KVAWAIT),
     ROW(READ, KVAWAIT, .is_pinned = true),
     ROW(FAN_OUT, MGET, SPANS, .is_anywhere = true),
-    ROW(FAN_OUT, DEL, .arg_count = BULK),
-    ROW(ENTRY, DEL, .arg_count = BULK, .is_forwarded = true),
-#define AT_THE_LIMIT(name) ROW(BATCH, name, .arg_count = MOST, SPANS), ROW(FAN_OUT, name, .arg_count = MOST + 1, SPANS)
+    ROW(FAN_OUT, MGET, .arg_count = BULK, SPANS, .reason = PLAN_LOCKED),
+
+    /* No size makes a command weaker. A flush and a very large read lock whole partitions. */
+    ROW(WHOLE, FLUSHDB, .arg_count = 1, .is_pinned = true),
+    ROW(WHOLE, FLUSHALL, .arg_count = 1),
+#define AT_THE_LIMIT(name) ROW(BATCH, name, .arg_count = MOST, SPANS), ROW(WHOLE, name, .arg_count = MOST + 1, SPANS)
     AT_THE_LIMIT(MGET),
     AT_THE_LIMIT(EXISTS),
     AT_THE_LIMIT(TOUCH),
-    AT_THE_LIMIT(DEL),
-    AT_THE_LIMIT(UNLINK),
+    ROW(ENTRY, DEL, .arg_count = BULK),
+    ROW(BATCH, DEL, .arg_count = BULK, SPANS),
+    ROW(BATCH, UNLINK, .arg_count = BULK, SPANS),
 
     /* A pipeline may put a plain command into a batch, or a read into the log. */
     ROW(BATCH, SET, .reason = PLAN_PIPELINED),
@@ -79,12 +83,12 @@ static const struct {
     ROW(ENTRY, SET, .reason = PLAN_OVER_BATCH),
     ROW(BATCH, RENAME, SPANS, .reason = PLAN_OVER_BATCH),
 
-    /* What is too large runs in chunks at its origin, or key by key. */
+    /* What is too large runs in chunks at its origin, or locks whole partitions. */
     ROW(LARGE, SET, .reason = PLAN_LONG_VALUE),
     ROW(LARGE, RENAME, .reason = PLAN_OUTGROWN),
     ROW(LARGE, RENAME, SPANS, .reason = PLAN_OUTGROWN),
     ROW(ENTRY, RENAME, .reason = PLAN_OUTGROWN, .is_forwarded = true),
-    ROW(FAN_OUT, MGET, SPANS, .reason = PLAN_OUTGROWN),
+    ROW(WHOLE, MGET, SPANS, .reason = PLAN_OUTGROWN),
     ROW(READ, MGET, .reason = PLAN_OUTGROWN),
     ROW(BATCH, DEL, SPANS, .reason = PLAN_OUTGROWN),
 
