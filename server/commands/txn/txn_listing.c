@@ -10,6 +10,7 @@
 
 enum {
     PAGE_KEYS_MIN = 256,  /* every page passes all keys of the plan, so small ones would cost too much */
+    PAGES_MAX = 8,        /* Each further page costs a script another attempt, so it then lists all names at once. */
     VISIT_COST_BYTES = 32 /* of work, for each key that a command passes */
 };
 #define EVERY_KEY kv_str("*")
@@ -38,7 +39,7 @@ static struct txn_listing *listing_at(const struct txn_listings *l, uint32_t i)
 
 static bool is_of_keys(const struct txn_listing *listing)
 {
-    return listing->question.op == KV_OP_NONE || listing->question.op == KV_OP_RANDOMKEY;
+    return listing->question.op == KV_OP_NONE || txn_lists_keys(listing->question.op);
 }
 
 static struct txn_listing *first_wanted(const struct txn_listings *l, bool of_keys)
@@ -271,6 +272,38 @@ static bool collect(struct txn_listing_run *run, struct query *q)
     return true;
 }
 
+/* Only a hash keyspace stores its keys in the order of their positions. */
+static bool may_fetch_page(const struct txn_listing_run *run)
+{
+    const struct txn_listing *listing;
+    uint32_t pages = 0;
+    for (uint32_t i = 0; (listing = listing_at(run->plan->listings, i)) != NULL; i++)
+        pages += listing->question.op == KV_OP_SCAN;
+    return run->x->rule->kind == KV_KEY_HASH && pages < PAGES_MAX && pages < server_limits.txn_listings / 2;
+}
+
+/* Does the work of collect() by an ordinary SCAN, whose cursor ends the page. */
+static bool collect_page(struct txn_listing_run *run, struct kv_slice cursor, struct query *q)
+{
+    char digits[21];
+    struct kv_slice count = kv_slice(digits, kv_format_i64((int64_t)q->page_keys, digits)), page;
+    struct kv_slice args[] = {cursor, kv_str("MATCH"), q->pattern, kv_str("COUNT"), count, kv_str("TYPE"), {}};
+    if (q->type != NULL) args[6] = *q->type;
+    if (!txn_listing_ask(run, &(struct kv_txn_command){KV_OP_SCAN, args, q->type != NULL ? 7 : 5}, &page)) return false;
+    struct resp_value v;
+    uint64_t next = 0;
+    for (uint32_t i = 0; resp_next(&page, SIZE_MAX, &v) == KV_OK; i++) {
+        struct kv_key key;
+        if (i == 1 && kv_parse_u64(v.text, &next) && next != 0) q->to = scan_position_of_cursor(next);
+        if (i <= 2 || kv_key_encode(run->x->rule, v.text, &key) != KV_OK) continue;
+        run->effects->touched_bytes += VISIT_COST_BYTES + v.text.size;
+        if (txn_plan_find(run->plan, kv_key_slice(&key)) == NULL) add_key(q, v.text);
+    }
+    add_planned_keys(run, q);
+    if (q->keys.failed) run->x->failed = KV_NO_MEMORY;
+    return true;
+}
+
 static struct query query_all(struct kv_slice pattern)
 {
     return (struct query){.pattern = pattern, .to = SCAN_POSITION_END, .page_keys = UINT64_MAX};
@@ -310,7 +343,7 @@ static bool run_scan(struct txn_listing_run *run, const struct kv_slice *a, uint
         else (void)kv_parse_u64(a[i + 1], &count);
     }
     q.page_keys = count > PAGE_KEYS_MIN ? count : PAGE_KEYS_MIN;
-    bool fits = collect(run, &q);
+    bool fits = may_fetch_page(run) ? collect_page(run, a[0], &q) : collect(run, &q);
     char digits[21];
     resp_put_array(run->x->reply, 2);
     resp_put_bulk(run->x->reply, kv_slice(digits, kv_format_i64((int64_t)scan_position_cursor(q.to), digits)));

@@ -1,4 +1,7 @@
 /* Commands over all keys inside transactions and on the cluster port, WATCH through a flush, and stored scripts. */
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "server/txn/script/sources.h"
 #include "tests/unit/sim/transactions.h"
 
@@ -35,6 +38,59 @@ START_TEST(a_scan_looks_at_about_count_keys_however_few_match)
     }
     ck_assert_str_eq(ask(1, "SCAN 0 MATCH none COUNT 1000"), "*2\r\n$1\r\n0\r\n*0\r\n");
     ck_assert_str_ne(ask(1, "SCAN 0 MATCH none COUNT 100"), "*2\r\n$1\r\n0\r\n*0\r\n");
+    end();
+}
+END_TEST
+
+enum { MANY = 3000 };
+
+static void start_with_many_hashed_keys(void)
+{
+    static char names[MANY][8];
+    static struct kv_slice pairs[MANY][2];
+    for (int i = 0; i < MANY; i++) {
+        (void)snprintf(names[i], sizeof names[i], "k%d", i);
+        pairs[i][0] = pairs[i][1] = kv_str(names[i]);
+    }
+    start(partitioned_options);
+    options = (struct kv_txn_body){0};
+    ck_assert_str_eq(ask_args(1, KV_OP_MSET, &pairs[0][0], 2 * MANY), OK);
+}
+
+/* The names of all keys would not fit the limit. Each transaction also hides one key, and shows one of its own. */
+START_TEST(a_scan_in_a_transaction_lists_only_its_page)
+{
+    uint8_t seen[MANY + 1] = {};
+    uint32_t pages = 0;
+    char text[96], cursor[24] = "0";
+    start_with_many_hashed_keys();
+    server_limits.txn_read_bytes = 16 << 10;
+    do {
+        struct resp_value v;
+        (void)snprintf(text, sizeof text, "DEL k7;SET k%d 1;SCAN %s TYPE string;DEL k%d;SET k7 1", MANY, cursor, MANY);
+        const char *reply = ask_txn(1 + pages++ % 3, text);
+        ck_assert_msg(last.err == KV_OK, "%s", reply);
+        struct kv_slice rest = kv_buf_slice(&last.text);
+        for (int i = 0; i < 5; i++) ck_assert_int_eq(resp_next(&rest, SIZE_MAX, &v), KV_OK);
+        (void)snprintf(cursor, sizeof cursor, "%.*s", (int)v.text.size, (const char *)v.text.data);
+        ck_assert_int_eq(resp_next(&rest, SIZE_MAX, &v), KV_OK);
+        for (int64_t left = v.number; left > 0 && resp_next(&rest, SIZE_MAX, &v) == KV_OK; left--)
+            seen[strtol((const char *)v.text.data + 1, NULL, 10)]++;
+    } while (strcmp(cursor, "0") != 0);
+    for (int i = 0; i <= MANY; i++) ck_assert_msg(seen[i] == (i != 7), "k%d was returned %d times", i, seen[i]);
+    ck_assert_uint_gt(pages, 5);
+    end();
+}
+END_TEST
+
+START_TEST(a_script_may_scan_and_delete_a_whole_keyspace)
+{
+    static const char script[] = "local cursor, count = '0', 0 repeat local page = redis.call('scan', cursor) "
+                                 "for _, key in ipairs(page[2]) do count = count + redis.call('del', key) end "
+                                 "cursor = page[1] until cursor == '0' return count";
+    start_with_many_hashed_keys();
+    ck_assert_str_eq(ask_args(1, KV_OP_EVAL, (struct kv_slice[]){kv_str(script), kv_str("0")}, 2), ":3000\r\n");
+    ck_assert_str_eq(ask(2, "DBSIZE"), ":0\r\n");
     end();
 }
 END_TEST
@@ -391,6 +447,8 @@ int main(void)
     share_start(t, partitioned_options);
     tcase_add_test(t, a_transaction_lists_its_own_writes);
     tcase_add_test(t, a_scan_looks_at_about_count_keys_however_few_match);
+    tcase_add_test(t, a_scan_in_a_transaction_lists_only_its_page);
+    tcase_add_test(t, a_script_may_scan_and_delete_a_whole_keyspace);
     tcase_add_test(t, listings_are_bounded);
     tcase_add_loop_test(t, a_transaction_over_all_keys_comes_before_or_after_another, 0, 6);
     tcase_add_test(t, a_listing_and_a_stream_of_writes_do_not_starve_each_other);
