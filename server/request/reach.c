@@ -22,7 +22,7 @@ static uint64_t grace_ns(const struct worker *w)
     return w->config->resp_deadline > KV_MS(GRACE_MS_MIN) ? w->config->resp_deadline : KV_MS(GRACE_MS_MIN);
 }
 
-/* A replica counts as present until its node has been gone for the whole grace. An unknown node may have just joined. */
+/* A replica counts as present until its node has been gone for the whole grace. An unknown node may be new. */
 bool reach_is_lost(const struct worker *w, const struct partition *p)
 {
     const struct descriptor *d = p == NULL || p->has_ended ? NULL : map_newest_descriptor(p);

@@ -7,7 +7,8 @@
 #include "server/txn/schedule/scheduler.h"
 #include "server/txn/txn.h"
 
-/* PLAN_BATCH and PLAN_WHOLE (request/planner.h) begin here. The transaction is decoded, and the planner is asked again. */
+/* PLAN_BATCH and PLAN_WHOLE (request/planner.h) begin here. For a batch, the transaction is decoded, and the planner is
+ * asked again. */
 
 /* Returns true if the transaction is one log entry of the partition `*out`, like any other write. */
 static bool is_one_entry(struct request *r, struct txn_plan *plan, struct partition **out)

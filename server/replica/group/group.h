@@ -222,7 +222,7 @@ static inline bool group_descriptor_is_durable(const struct group *g)
  * nodes may know better. */
 bool group_is_out_of_touch(const struct group *g, uint64_t now_ns);
 uint64_t group_time_ms(struct group *g); /* what a proposal made now would be stamped with */
-/* Makes a leader stamp no earlier time from now on. It ignores a time that is too far ahead to be that of a sound clock. */
+/* Makes a leader stamp no earlier time from now on. It ignores a time that is too far ahead for a sound clock. */
 void group_raise_clock(struct group *g, uint64_t time_ms);
 void conf_from_descriptor(const struct descriptor *d, struct raft_conf *out);
 

@@ -146,6 +146,8 @@ static void reply_for_one(const struct coordinator *c, struct txn_member *m)
 static void report_changed_keys(const struct coordinator *c)
 {
     const struct txn_plan *plan = &c->space.plan;
+    if (plan->is_flush)
+        changes_record(c->driver.w, &(struct change_record){CHANGE_FLUSH, c->driver.keyspace, .data = kv_str("")});
     for (const struct txn_key *k = plan->keys; k < plan->keys + plan->key_count; k++) {
         if (!k->is_written && c->large == nullptr) continue;
         struct change_record change = {CHANGE_KEY, c->driver.keyspace,

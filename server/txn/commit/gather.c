@@ -19,8 +19,9 @@ static enum commit_event begin(struct coordinator *c, enum kv_err err, enum txn_
                                uint32_t end)
 {
     assert(!c->batch.is_committing);
-    bool may_stall =
-        (phase == TXN_LOCK || phase == TXN_READ) && first < end && c->batch.wait.kind != TXN_WAIT_PARTITION;
+    /* A batch that has waited for a partition asks it first, and a listing has just reached them all. */
+    bool may_stall = (phase == TXN_LOCK || phase == TXN_READ) && first < end &&
+                     c->batch.wait.kind != TXN_WAIT_PARTITION && c->listing == nullptr;
     if (err == KV_OK && may_stall && txn_leaderless_partition(c->driver.w, &c->space.plan) != nullptr)
         err = KV_CONFLICT;
     if (err != KV_OK) return coordinator_fail(c, err);

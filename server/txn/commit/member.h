@@ -135,7 +135,7 @@ static inline bool txn_member_is_in_order(const struct txn_member *m, const stru
 void txn_member_begin_wait(struct txn_member *m);
 bool txn_member_has_time(const struct txn_member *m); /* for another wait */
 void txn_member_end_wait(struct txn_member *m);  /* it has none, and is in no batch: fails it, or returns a guest */
-/* Fails a member that needs a lost partition (request/reach.h), or returns a guest. Returns false if `p` is not lost. */
+/* Fails a member that needs a lost partition (request/reach.h), or returns a guest. Returns whether `p` is lost. */
 bool txn_member_end_if_lost(struct txn_member *m, const struct partition *p);
 /* Returns a partition of the plan's keys that has no leader within reach, by preference a lost one; or nullptr. */
 const struct partition *txn_leaderless_partition(const struct worker *w, const struct txn_plan *plan);
