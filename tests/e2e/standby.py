@@ -606,7 +606,8 @@ def a_drill_keeps_no_limit_and_a_follower_keeps_its_zones():
     serve("far", "backup", "restore", DEST, "--follow")
     follows("far", "c")
     assert show("far", "bank")["max_value_bytes"] == 1 << 20 and connect("far", "bank").dbsize() == 0
-    until("the retention", lambda: len({show(site, "default")["idempotency_retention_ms"] for site in ("c", "far")}) == 1)
+    retention_ms = show("c", "default")["idempotency_retention_ms"]
+    until("the retention", lambda: show("far", "default")["idempotency_retention_ms"] == retention_ms)
     assert show("far", "first")["zones"] == show("far", "second")["zones"] == ["us"]
 
 

@@ -98,8 +98,8 @@ static void lease_found(void *argument, const char *name)
     kv_buf_append(&all->names, copy, sizeof copy);
 }
 
-/* Deletes a lease that has lapsed. A reader that still runs writes it again. A lease that a wrong clock has dated in the
- * future is renewed by this clock, so it lapses like any other once its reader has gone. */
+/* Deletes a lease that has lapsed. A reader that still runs writes it again. A lease that a wrong clock has dated in
+ * the future is renewed by this clock, so it lapses like any other once its reader has gone. */
 static enum kv_err lease_consider(struct leases *all, const char *name)
 {
     uint64_t numbers[2];

@@ -45,8 +45,8 @@ enum kv_err timeline_rival_check(struct timeline *t, const uint8_t id[ARCHIVE_ID
 enum timeline_verdict timeline_judge(const struct timeline *t);
 /* Whether the cluster has written an archive, and kvctl backup unfollow has not ended that. */
 bool timeline_is_archived(const struct timeline *t);
-/* Refuses a new archive for such a cluster, and for one that has taken an archive over by a promotion. KV_CONDITION: its
- * archive is in another place. KV_NOT_FOUND: its archive may have been here, and the report now says that it is gone. */
+/* Refuses a new archive for such a cluster, and for one that has taken an archive over by a promotion.
+ * KV_CONDITION: its archive is elsewhere. KV_NOT_FOUND: it may have been here, and the report now says it is gone. */
 enum kv_err timeline_require_unarchived(struct timeline *t);
 /* Returns the last timeline that the cluster has written, or 0 if it has written none or is taken for a copy. */
 uint32_t timeline_of_cluster(const struct timeline *t);

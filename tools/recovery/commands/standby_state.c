@@ -48,8 +48,8 @@ struct lists {
 };
 
 /* Restores the source's sagas as from a backup. Those of a former primary have gone on at the other site, so they must
- * not go on here too. A promotion that was decided below feature level 6 has mirrored neither users nor functions, so it
- * restores those as well. */
+ * not go on here too. A promotion that was decided below feature level 6 has mirrored neither users nor functions, so
+ * it restores those as well. */
 static int catalog_restore(struct standby_job *j, struct lists *l)
 {
     const struct role *role = &j->standby.row.role;
