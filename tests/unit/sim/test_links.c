@@ -346,7 +346,8 @@ START_TEST(a_message_that_a_link_loses_ends_its_subscribers)
     sim_cut_connections(sim, host(1), host(2));
     set_links_of(2, sim_link_open);
     run_for(KV_SECONDS(2));
-    ck_assert(news.heard == 0 || loss == LOST_WITH_LINK); /* A link that breaks may deliver what was under way. */
+    bool was_under_way = loss == LOST_WITH_LINK || loss == LOST_AFTER_DEADLINE;
+    ck_assert_uint_le(news.heard, was_under_way); /* A link that breaks may deliver what was under way. */
     ck_assert(news.is_dropped && !other.is_dropped);
 
     subscriber_free(&news.base); /* the loss is told once */
