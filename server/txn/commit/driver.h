@@ -71,12 +71,12 @@ struct txn_driver {
     struct txn_step header;
     struct txn_slot *slots; /* They are in the order of locking, and the first is the primary. */
     uint32_t slot_count;
-    uint64_t deadline_ns; /* of the phase; may be moved at any time */
-    uint64_t patient_ns;  /* of TXN_COMMIT, as in a request */
+    uint64_t deadline_ns; /* The phase fails at this time, which the embedder may move. */
+    uint64_t patient_ns;  /* TXN_COMMIT outlasts a failover as a request with this value does (patience.h). */
     uint64_t time_ms;     /* Unless it is 0, the commit and the resolves raise their partitions' clocks to this time. */
-    bool roams;           /* give up at once when this node is cut off */
-    bool waits_first;     /* TXN_STEP_TRY does not apply to the step that locks the primary */
-    bool may_guess;       /* TXN_READ may use a replica here unconfirmed, since TXN_VALIDATE will check its rows */
+    bool roams;           /* The clients know other nodes, so a phase fails at once if this one is cut off. */
+    bool waits_first;     /* TXN_STEP_TRY does not apply to the step that locks the primary. */
+    bool may_guess;       /* TXN_READ may use a local replica unconfirmed, since TXN_VALIDATE checks the rows. */
     bool must_guess;      /* TXN_READ uses any replica unconfirmed, since TXN_VOTE will check its rows. */
     bool renews;          /* The driver keeps the primary lock from expiring. */
     bool renews_partitions;  /* It does the same for the partition locks of all slots. */

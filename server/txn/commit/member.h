@@ -133,13 +133,13 @@ static inline bool txn_member_is_in_order(const struct txn_member *m, const stru
 /* Sets wait_end_ns, which alone decides how long the member waits, at its origin and at its home. The wait begins when
  * the member arrives. It begins anew while the member has a predecessor, and after a pause of this process. */
 void txn_member_begin_wait(struct txn_member *m);
-bool txn_member_has_time(const struct txn_member *m); /* for another wait */
-void txn_member_end_wait(struct txn_member *m);  /* it has none, and is in no batch: fails it, or returns a guest */
+bool txn_member_has_time(const struct txn_member *m); /* Tests whether it may wait once more. */
+void txn_member_end_wait(struct txn_member *m);       /* Fails a member whose wait is over, or returns a guest. */
 /* Fails a member that needs a lost partition (request/reach.h), or returns a guest. Returns whether `p` is lost. */
 bool txn_member_end_if_lost(struct txn_member *m, const struct partition *p);
 /* Returns a partition of the plan's keys that has no leader within reach, by preference a lost one; or nullptr. */
 const struct partition *txn_leaderless_partition(const struct worker *w, const struct txn_plan *plan);
-uint64_t txn_attempt_ns(const struct worker *w); /* for a step and a script, if nothing is in their way */
+uint64_t txn_attempt_ns(const struct worker *w); /* Returns the time for one step and one script. */
 
 /* ---- executing ---- */
 
