@@ -174,6 +174,7 @@ static const struct group_hooks hooks = {
     .budgets.admit = quota_admit,
     .budgets.is_spent = quota_is_spent,
     .budgets.batch_bytes = quota_batch_bytes,
+    .budgets.spare_bytes = quota_spare_bytes,
     .locks.blocks = locks_block,
     .locks.renew = locks_renew,
     .locks.queue_write = locks_queue_write,

@@ -11,6 +11,7 @@
 #include "server/cluster/net/peer_codec.h"
 #include "server/cluster/nodes.h"
 #include "server/commands/full_disk.h"
+#include "server/commands/txn/txn_step.h"
 #include "server/keys/eviction/growth.h"
 #include "server/keys/eviction/uses.h"
 #include "server/keys/eviction/victims.h"
@@ -35,12 +36,14 @@ enum {
     REPORT_MS = 30000,     /* a size is believed for so long, and so is the last total */
     WAIT_MS_MAX = 1000,    /* writes wait for so long without room */
     DEADLINE_MS = 250,     /* a write with less time left does not wait, unless evictions are under way */
+    OVERDRAFT_MS = 3000,   /* A large command loses the overdraft if it stages nothing for so long. */
     EVICTING_MS = 500,     /* Evictions count as under way for so long after the last one. */
 };
 
 struct share {               /* a partition's part in its keyspace's budget */
     struct peer_usage usage; /* as its leader last measured it */
     uint64_t measured_ns;    /* 0: never */
+    uint64_t grown_ns;       /* Another node last reported then that it had grown. */
     uint64_t visit;          /* the last survey that met it */
     uint64_t asked_life;     /* The life of the local replica for which this node has asked the others about uses. */
     uint64_t hold;           /* The local replica had this descriptor.hold at the last survey. */
@@ -75,6 +78,9 @@ struct quota {
     uint64_t released_ns; /* A hold ended then, and the catalog has not been confirmed since. 0: none did. */
     uint64_t waiting_ns;  /* since when there is no room; 0: there is */
     bool is_stuck;        /* a policy that spares keys has made no room for WAIT_MS_MAX */
+
+    uint64_t overdrawer; /* This is the nonce of the large command that may exceed the budget (4), */
+    uint64_t staged_ns;  /* and this is the time of its last chunk. */
 
     bool has_waiters; /* A write has lacked room since room was last offered. */
     bool is_offering; /* Room is being offered, so a write that still lacks it is no news. */
@@ -359,8 +365,9 @@ void quota_learn(struct worker *w, const struct peer_usage *usage)
         q->is_due = true;
         worker_turn(w);
     }
-    s->usage = *usage;
     s->measured_ns = env_now_ns(w->env);
+    if (usage->bytes > s->usage.bytes) s->grown_ns = s->measured_ns;
+    s->usage = *usage;
 }
 
 /* ---- evicting ---- */
@@ -555,15 +562,39 @@ static bool adds_data(const struct kv_request *b)
     return command_source(b->op) != WRITE_OF_UPKEEP && command_needs_budget(b->op, b->args, b->arg_count);
 }
 
+/* (4). Returns the nonce of the large command of which this is a chunk, or 0 if it is none that needs the budget. */
+static uint64_t stager_of(const struct kv_request *b)
+{
+    struct txn_step step;
+    bool is_chunk = b->op == KV_OP_TXSTAGE && txn_step_parse(b->args[1], &step);
+    return is_chunk && (step.flags & TXN_STEP_NEEDS_BUDGET) != 0 ? step.id.nonce[0] : 0;
+}
+
+/* (4). Another leader's command has the overdraft if its partition has grown after the keyspace was full. */
+static bool must_give_way(const struct quota *q, const struct group *g, uint64_t stager)
+{
+    struct share *s;
+    uint64_t now_ns = worker_event_now_ns(g->w), max_bytes = q->status.max_bytes;
+    if (stager == 0 || (!is_spent(q) && q->used_bytes <= max_bytes + max_bytes / SLACK_SHARE)) return false;
+    for (uint32_t cursor = 0; q->over_ns != 0 && share_next(q, &cursor, &s);)
+        if (is_spent(q) && s->usage.group < g->id && s->grown_ns > q->over_ns &&
+            now_ns < s->grown_ns + KV_MS(OVERDRAFT_MS))
+            return true;
+    return stager != q->overdrawer && now_ns < q->staged_ns + KV_MS(OVERDRAFT_MS);
+}
+
 /* A locked partition evicts nothing, so the transaction that holds it does not wait. */
 bool quota_lacks_room(struct group *g, const struct request *r)
 {
     struct quota *q = quota_of(g->w, g->descriptor.keyspace);
-    if (q == NULL || q->room_bytes > 0 || partition_is_locked(g) || !adds_data(&r->body)) return false;
+    uint64_t stager = stager_of(&r->body);
+    if (q == NULL || (q->room_bytes > 0 && stager == 0) || partition_is_locked(g) || !adds_data(&r->body)) return false;
+    if (stager != 0 && q->surveyed_in != g->w->turns) survey(g->w, q, worker_event_now_ns(g->w));
     look_again(g->w, q);
-    if (is_spent(q) || q->room_bytes > 0) return false;
+    if (is_spent(q) || (q->room_bytes > 0 && !must_give_way(q, g, stager))) return false;
     uint64_t now_ns = worker_event_now_ns(g->w);
     bool is_evicting = q->evicted_ns != 0 && now_ns < q->evicted_ns + KV_MS(EVICTING_MS);
+    if (stager != 0 && stager == q->overdrawer && !is_evicting) return false; /* The others wait for its end. */
     bool has_time = now_ns + KV_MS(DEADLINE_MS) < r->deadline_ns;
     if (!has_time && !(is_evicting && command_source(r->body.op) == WRITE_OF_CLIENT)) return false;
     if (!q->has_waiters && !q->is_offering) {
@@ -585,6 +616,12 @@ enum kv_err quota_admit(struct group *g, const struct request *r)
     if (adds) look_again(g->w, q);
     if (adds && is_spent(q) && source == WRITE_OF_CLIENT) return KV_OVER_BUDGET;
     if (quota_lacks_room(g, r)) return KV_THROTTLED;
+    uint64_t stager = stager_of(b);
+    if (must_give_way(q, g, stager)) return is_spent(q) ? KV_OVER_BUDGET : KV_THROTTLED;
+    if (stager != 0) {
+        q->overdrawer = stager;
+        q->staged_ns = worker_event_now_ns(g->w);
+    }
     struct share *s = adds || source == WRITE_OF_TXN ? kv_map_get(&q->shares, g->id) : NULL;
     if (s == NULL) return KV_OK;
     q->room_bytes -= (int64_t)growth_admit(&s->growth, g, &(struct kv_txn_command){b->op, b->args, b->arg_count});
@@ -595,6 +632,14 @@ size_t quota_batch_bytes(const struct worker *w, uint32_t keyspace)
 {
     const struct quota *q = quota_of(w, keyspace);
     return q == NULL ? SIZE_MAX : q->status.max_bytes / BATCH_SHARE;
+}
+
+size_t quota_spare_bytes(struct worker *w, uint32_t keyspace)
+{
+    struct quota *q = quota_of(w, keyspace);
+    if (q == NULL) return SIZE_MAX;
+    look_again(w, q);
+    return q->status.max_bytes / SLACK_SHARE + (is_over(q) ? 0 : q->status.max_bytes - q->used_bytes);
 }
 
 /* ---- uses ---- */

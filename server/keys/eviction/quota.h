@@ -15,7 +15,10 @@
  *     They wait in their leader's lock queue. While they do, each round of evictions follows the last at once, and
  *     so do the writes for which it has made room. Otherwise there is a round in each tick.
  * (3) While a partition's size is unknown, as after a split, a node goes by the last total plus what the partitions
- *     that it leads have grown since. */
+ *     that it leads have grown since.
+ * (4) Only one large command may take the keyspace over its budget. It holds the overdraft, which goes to the command
+ *     that last staged a chunk while there was room. The chunks of the others wait for evictions, or are refused.
+ *     Among the leaders of a keyspace that cannot evict, the partition with the lower id has precedence. */
 struct quota_status {
     uint32_t keyspace;
     struct kv_slice name;
@@ -41,6 +44,7 @@ bool quota_lacks_room(struct group *g, const struct request *r);
 enum kv_err quota_admit(struct group *g, const struct request *r);
 bool quota_is_spent(struct worker *w, uint32_t keyspace);
 size_t quota_batch_bytes(const struct worker *w, uint32_t keyspace);
+size_t quota_spare_bytes(struct worker *w, uint32_t keyspace);
 void quota_observe(const struct applying *a);
 
 enum kv_err quota_execute_evict(struct group *g, const struct command *c, struct exec *x); /* KVEVICT, as exec_run() */

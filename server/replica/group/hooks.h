@@ -50,6 +50,7 @@ struct budget_hooks {
     bool (*is_spent)(struct worker *w, uint32_t keyspace);   /* it refuses growth */
     /* The effects from which on a batch takes no further transaction; SIZE_MAX: the keyspace has no budget. */
     size_t (*batch_bytes)(const struct worker *w, uint32_t keyspace);
+    size_t (*spare_bytes)(struct worker *w, uint32_t keyspace); /* The keyspace may grow by so much; or SIZE_MAX. */
 };
 
 /* How far a leader is with setting its group clock back (expiry/clock_reset.h). */

@@ -51,11 +51,32 @@ bool coordinator_pin_for_commit(struct coordinator *c)
     size_t bytes = c->account.bytes;
     if (budget_may_pin(budget, &c->account)) {
         coordinator_pin(c, true);
+        c->reserved_bytes = c->large == nullptr ? c->space.data_bytes : 0; /* Staged rows count already. */
+        c->reserved_ns = worker_event_now_ns(c->driver.w);
         return true;
     }
     budget_charge(budget, &c->account, 0);
     evict(&c->account, bytes);
     return false;
+}
+
+/* Leaders count effects only once they are resolved, and cannot refuse a commit. So a batch does not execute while
+ * others are about to fill its keyspace, or before the leaders have had time to report the new size. */
+bool coordinator_awaits_budget(struct coordinator *c)
+{
+    constexpr uint64_t RESERVED_MS = 1500; /* A batch that has lost a partition holds up no other for longer. */
+    constexpr uint64_t REPORT_MS = 4 * NODE_TICK_MS;
+    struct worker *w = c->driver.w;
+    if (!w->replicas->has_budgets || c->batch.is_reader || c->reserved_bytes != 0) return false;
+    uint64_t now_ns = worker_event_now_ns(w);
+    size_t bytes = 0, spare_bytes = w->hooks->budgets.spare_bytes(w, c->driver.keyspace);
+    for (struct txn_driver *d = w->txn->all; d != nullptr && spare_bytes != SIZE_MAX; d = d->next) {
+        if (d->ops != c->driver.ops || d->keyspace != c->driver.keyspace) continue;
+        const struct coordinator *other = container_of(d, struct coordinator, driver);
+        if (now_ns < other->reserved_ns + KV_MS(RESERVED_MS)) bytes += other->reserved_bytes;
+    }
+    if (bytes > spare_bytes) c->reserved_ns = now_ns;
+    return c->reserved_ns != 0 && now_ns < c->reserved_ns + KV_MS(REPORT_MS);
 }
 
 void coordinator_extend_deadline(struct coordinator *c)

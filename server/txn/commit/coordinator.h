@@ -29,6 +29,8 @@ struct coordinator {
     struct kv_buf writes;      /* With `keeps_writes`, it has each member's changes, for feeds and notifications. */
     struct exec_events events; /* These are the members' notifications. */
     size_t reply_bytes;
+    size_t reserved_bytes; /* The effects that it commits may take so much of its keyspace's budget. */
+    uint64_t reserved_ns;  /* It reserved them then. Before that, it last saw then that others had reserved the room. */
     bool has_clock, keeps_writes, shows_versions;
     bool needs_clock; /* A key has expired only by the execution's clock, so the log must get that clock (R14). */
     enum txn_lane lane;
@@ -75,6 +77,7 @@ typedef enum commit_event commit_action_fn(struct coordinator *c);
 void coordinator_run(struct coordinator *c, enum commit_event event); /* It may free the coordinator. */
 bool coordinator_charge(struct coordinator *c); /* Call it when the memory has changed. Returns false if evicted. */
 void coordinator_pin(struct coordinator *c, bool is_pinned);
+bool coordinator_awaits_budget(struct coordinator *c);  /* Other batches have reserved its keyspace's room. */
 bool coordinator_pin_for_commit(struct coordinator *c); /* Returns false if the batch is evicted instead. */
 void coordinator_extend_deadline(struct coordinator *c);
 void coordinator_release(struct coordinator *c);               /* Lets all members go. */

@@ -359,7 +359,9 @@ static bool take_turn(struct coordinator *c)
             if (!m->is_settled && txn_member_lane(m) == TXN_LANE_SLOW) c->lane = TXN_LANE_SLOW;
         }
     }
-    if (!txn_pacing_admits(pacing, c->lane, &c->turn, c->phase_started_ns)) {
+    bool awaits_budget = coordinator_awaits_budget(c);
+    if (awaits_budget) kv_list_remove(&c->turn); /* It must not hold up its lane. */
+    if (awaits_budget || !txn_pacing_admits(pacing, c->lane, &c->turn, c->phase_started_ns)) {
         coordinator_extend_deadline(c);
         txn_driver_defer(&c->driver, c->phase_started_ns + 1);
         return false;

@@ -88,8 +88,7 @@ static enum commit_event yield(struct coordinator *c)
     return mark_locks(c, c->done_count > 0 ? c->done_count : 1, 0);
 }
 
-/* Runs once all keys are locked. Leaders do not check a keyspace's budget for the steps of a transaction, and a SET of
- * a long value reaches them only as such steps. */
+/* Runs once all keys are locked. A full keyspace refuses the command here, and its leaders may refuse any chunk. */
 static enum commit_event admit(struct coordinator *c)
 {
     struct txn_member *m = &c->large->member;
@@ -105,10 +104,10 @@ static enum commit_event admit(struct coordinator *c)
         (void)do_reply(c);
         return coordinator_fail(c, KV_CLOSED);
     }
-    if (m->w->replicas->has_budgets && command_needs_budget(command->op, command->args, command->arg_count) &&
-        m->w->hooks->budgets.is_spent(m->w, c->driver.keyspace))
+    bool needs_budget = command_needs_budget(command->op, command->args, command->arg_count);
+    if (needs_budget && m->w->replicas->has_budgets && m->w->hooks->budgets.is_spent(m->w, c->driver.keyspace))
         return coordinator_fail(c, KV_OVER_BUDGET);
-    return mark_locks(c, c->driver.slot_count, 0);
+    return mark_locks(c, c->driver.slot_count, needs_budget ? TXN_STEP_NEEDS_BUDGET : 0);
 }
 
 enum kv_err large_take_rows(struct coordinator *c, uint32_t slot, struct kv_slice changes)

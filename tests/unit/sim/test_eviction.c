@@ -337,6 +337,68 @@ START_TEST(eviction_keeps_pace_with_a_flood)
 END_TEST
 
 /* Its size is learned only by a scan, and no other key may go for it meanwhile. */
+/* Waits for writes that each add `write_bytes`, and checks the size of the keyspace. A cache has no bound meanwhile,
+ * because the writes have locked its keys. */
+static void await_large_writes(struct answer *answers, uint32_t count, uint64_t write_bytes, bool evicts)
+{
+    uint32_t stored = 0;
+    for (struct answer *a = answers; a < answers + count; a++) {
+        for (int ms = 0; !a->done; ms++, run_ms(1)) {
+            ck_assert_int_lt(ms, 60000);
+            if (!evicts) ck_assert_uint_le(stored_bytes(1), BUDGET + BUDGET / 10 + write_bytes);
+        }
+        ck_assert_msg(a->err == KV_OK || (!evicts && a->err == KV_OVER_BUDGET), "%s", wait_for(a));
+        stored += a->err == KV_OK;
+        kv_buf_free(&a->text);
+    }
+    run_ms(evicts ? 3000 : 100);
+    ck_assert_uint_le(stored_bytes(1), BUDGET + BUDGET / 20 + write_bytes);
+    ck_assert_uint_gt(stored, 0);
+}
+
+/* Each BITOP makes a long string from one of zeros, which are not stored. The strings lie in one partition or in three,
+ * and the last run evicts. */
+START_TEST(only_one_large_command_exceeds_the_budget)
+{
+    enum { WRITES = 6, STRING_BYTES = 60000 };
+    static struct answer answers[WRITES];
+    char line[64];
+    begin(_i == 2 ? "lru" : "none");
+    server_limits.command_write_bytes = 4096;
+    server_limits.bulk_chunk_bytes = server_limits.string_piece_bytes = 1024;
+    for (uint32_t i = 0; i < WRITES; i++) {
+        (void)snprintf(line, sizeof line, "SETRANGE %s %d x", key_of(_i == 1 ? "ahp" : "a", i), STRING_BYTES);
+        ask(1, line);
+    }
+    for (uint32_t i = 0; i < WRITES; i++) {
+        const char *key = key_of(_i == 1 ? "ahp" : "a", i);
+        (void)snprintf(line, sizeof line, "BITOP NOT %s %s", key, key);
+        send_line(1 + i % 3, line, &answers[i]);
+    }
+    await_large_writes(answers, WRITES, STRING_BYTES + STRING_BYTES / 8, _i == 2);
+    server_limits = server_limits_default;
+    end();
+}
+END_TEST
+
+START_TEST(transactions_across_partitions_reserve_their_room)
+{
+    enum { WRITES = 8, HALF_BYTES = 34 << 10 }; /* Each is too large to share a batch. */
+    static const char value[HALF_BYTES];
+    static struct answer answers[WRITES];
+    begin("none");
+    for (uint32_t i = 0; i < WRITES; i++) {
+        char first[16];
+        (void)snprintf(first, sizeof first, "%s", key_of("a", i));
+        struct kv_slice half = kv_slice(value, sizeof value);
+        send_args(1, KV_OP_MSET, (struct kv_slice[]){kv_str(first), half, kv_str(key_of("p", i)), half}, 4,
+                  &answers[i]);
+    }
+    await_large_writes(answers, WRITES, 2 * HALF_BYTES + 1024, false);
+    end();
+}
+END_TEST
+
 START_TEST(a_very_large_victim_is_the_only_one)
 {
     enum { PUSHES = 20, ELEMENTS = 1000 };
@@ -479,6 +541,8 @@ int main(void)
     tcase_add_test(tc, short_commands_that_add_much_are_paced_too);
     tcase_add_loop_test(tc, a_flood_of_short_commands_stays_within_the_budget, 0, 2);
     tcase_add_loop_test(tc, eviction_keeps_pace_with_a_flood, 0, 4);
+    tcase_add_loop_test(tc, only_one_large_command_exceeds_the_budget, 0, 3);
+    tcase_add_test(tc, transactions_across_partitions_reserve_their_room);
     tcase_add_test(tc, a_very_large_victim_is_the_only_one);
     tcase_add_test(tc, it_holds_through_a_split_a_merge_and_a_failover);
     tcase_add_test(tc, a_lowered_budget_is_reached_under_traffic);
