@@ -34,6 +34,7 @@ struct client_command {
         uint8_t key[38];
     } trace;
     enum kv_op flush;      /* The flush that a transaction has reached, for the audit log, or KV_OP_NONE. */
+    uint32_t held_bytes;   /* limit.client_memory is charged so much for its arguments. */
     uint64_t connected_ns; /* With body.led_only: when its connection was opened, or last sent a flush. */
     uint64_t ticket;       /* If the command may run a script, this names its user's rules (access_ticket()). */
     const struct env_addr *peer; /* A command with a ticket has its client's address, for ACL LOG. */

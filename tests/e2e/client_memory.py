@@ -2,6 +2,8 @@
 import json
 import os
 import random
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 from http_lib import Client, connect, kvctl, run, until
 from resp_lib import Redis, command
@@ -55,6 +57,23 @@ def ordinary_load_is_spared():
         admin("SET", f"large{i}", MB)
     assert Redis()("MGET", *(f"large{i}" for i in range(4))) == [MB] * 4
     assert admin.info("evicted_clients") == admin.info("kvd_evicted_transactions") == 0
+
+
+def waiting_writes_count_and_take_turns():
+    """The writers together send three times the limit, faster than the cluster commits."""
+    clients, peak = [Redis() for _ in range(24)], 0
+    kvctl("fault", "delay", "50ms")
+    with ThreadPoolExecutor(len(clients)) as pool:
+        replies = [pool.submit(c, "SET", "file", MB * 2) for c in clients]
+        while not all(reply.done() for reply in replies):
+            peak = max(peak, used())
+            time.sleep(0.02)
+    kvctl("fault", "clear")
+    assert [reply.result() for reply in replies] == [b"OK"] * len(clients)
+    assert peak > LIMIT // 4 and admin.info("evicted_clients") == 0, peak
+    for c in clients:
+        c.close()
+    until("the memory is back", lambda: used() < LIMIT // 16)
 
 
 def a_message_counts_once():
@@ -142,5 +161,6 @@ def it_is_reported():
     assert "client-evicted" in log and "transaction-evicted" in log and "protocol=native" not in log
 
 
-run(ordinary_load_is_spared, a_message_counts_once, stalled_subscribers, unread_replies, unfinished_commands,
-    queued_commands, subscriptions, unfinished_uploads, transactions_are_refused_whole, it_is_reported)
+run(ordinary_load_is_spared, waiting_writes_count_and_take_turns, a_message_counts_once, stalled_subscribers,
+    unread_replies, unfinished_commands, queued_commands, subscriptions, unfinished_uploads,
+    transactions_are_refused_whole, it_is_reported)

@@ -11,6 +11,8 @@ enum kv_err host_create(struct worker *w, struct host **out)
     if (h == NULL) return KV_NO_SPACE;
     h->w = w;
     kv_list_init(&h->held);
+    h->requests.is_pinned = true;
+    kv_list_init(&h->uploads.waiting);
     w->routing->prefetch_owner = host_prefetch;
     w->routing->owner_is_gone = host_owner_is_gone;
     host_services_init(h);
@@ -38,6 +40,7 @@ void host_flush(struct host *h)
         c = next;
     }
     host_io_release(h);
+    host_budget_settle(h);
 }
 
 static bool is_welcome(struct gate *g)
@@ -172,7 +175,8 @@ void host_destroy(struct host *h)
     h->dirty = NULL;
     for (struct conn *c = h->conns; c != NULL; c = c->next) c->is_evicted = true; /* none is charged any more */
     while (h->conns != NULL) host_conn_destroy(h->conns);
-    assert(h->count == 0 && h->probation_count == 0 && h->window_bytes == 0);
+    assert(h->count == 0 && h->probation_count == 0);
+    budget_charge(&h->w->budget, &h->requests, 0);
     buffer_pool_free(&h->pool);
     free(h);
 }

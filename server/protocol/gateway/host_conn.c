@@ -22,6 +22,7 @@ static void buffers_free(struct conn *c)
     kv_buf_free(&c->in);
     kv_buf_free(&c->out);
     kv_buf_free(&c->sending);
+    host_budget_leave(c);
     host_budget_charge(c);
     host_shared_drop(c);
 }
@@ -30,7 +31,7 @@ static void conn_free(struct conn *c)
 {
     struct host *h = c->h;
     assert(c->dead && c->gate.pending == 0 && !c->is_dirty);
-    assert(c->window_bytes == 0 && h->count > 0);
+    assert(h->count > 0);
     if (c->prev != NULL) c->prev->next = c->next;
     else h->conns = c->next;
     if (c->next != NULL) c->next->prev = c->prev;
@@ -85,8 +86,6 @@ void host_conn_destroy(struct conn *c)
     if (!was_dead) c->gate.ops->close(&c->gate);
     c->is_dirty = false;
     c->gate.pending = 0;
-    c->h->window_bytes -= c->window_bytes;
-    c->window_bytes = 0;
     conn_free(c);
 }
 

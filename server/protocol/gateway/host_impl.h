@@ -40,7 +40,7 @@ enum departure : uint8_t { /* host_departure.c has the rules. */
  * (3) `in` holds an unfinished command, or what the gate refuses to take. In the second case reading is off, so a peer
  *     can make us hold one read buffer and one unfinished command. The exceptions: reads_ahead(), and what an I/O
  *     thread has read by then, which is about one more buffer.
- * (4) host.window_bytes is the sum over the connections, and a connection with nothing pending has none.
+ * (4) host.request_bytes is the sum of client_command.held_bytes over the open requests of all connections.
  * (5) A connection counts as a client, as a node or as on probation: node_count + probation_count <= count.
  * (6) is_dirty is set exactly while it is in host.dirty, or in the part of it that host_flush() has yet to visit. */
 struct conn {
@@ -61,7 +61,6 @@ struct conn {
     bool is_plain;                  /* It uses plain text on a port that offers TLS. */
     bool owes_alert;                /* the one that closes a TLS stream has not been written */
     bool is_sending_last;           /* no output follows `sending` */
-    size_t window_bytes;            /* of its requests in flight */
     size_t excused_bytes;           /* see host_excuse_reply() */
     uint64_t written_bytes;         /* handed to the socket so far */
     bool is_listening;              /* see host_confirm_listener() */
@@ -88,6 +87,7 @@ struct conn {
     struct order_connection order; /* The queues of a client. */
     struct order_link link_order;  /* The queues that another node forwards. */
     struct budget_account account;
+    struct kv_list in_uploads;                    /* It waits for its turn to send the rest of a long command. */
     size_t charged_out_bytes;                     /* out.size when it was last charged */
     bool is_evicted;                              /* by limit.client_memory: it is closing, and counts no more */
     bool is_trimmed;                              /* it has kept no spare memory */
@@ -120,7 +120,15 @@ struct host {
     struct conn *probation[PROBATION_MAX];
     uint32_t probation_next[2], probation_count; /* next: on the native port, and on that of probes */
     uint64_t surplus_ns;                         /* when a connection last came beyond the limit; 0: never */
-    size_t window_bytes; /* of all connections */
+    size_t request_bytes;                        /* The arguments of all open requests take so much, */
+    size_t window_bytes;                         /* and those of ordered gates so much. */
+    struct budget_account requests; /* It follows request_bytes, and is pinned: no eviction can end a write. */
+    struct {                        /* While memory is short, long commands are read one at a time. */
+        struct kv_list waiting;
+        struct conn *current; /* This connection has the turn, or it is nullptr. */
+        uint64_t due_ns;      /* It loses the turn then, */
+        size_t bytes;         /* unless this count of its input gets large enough. */
+    } uploads;
     uint32_t busy_count; /* connections with requests or output under way, at the last tick */
     uint32_t sharing_count; /* connections that have shared output to send */
     uint64_t next_id;
@@ -186,6 +194,10 @@ void host_shared_drop(struct conn *c);
 void host_budget_charge(struct conn *c); /* after its memory has changed; may close any client's connection */
 void host_budget_trim(struct conn *c);   /* frees spare memory, and charges; never while its gate is running */
 void host_budget_share(struct conn *c);  /* before its gate is fed: sets gate_services.output_share_bytes */
+size_t host_budget_reply_bytes(struct conn *c); /* With more unsent output, it keeps no reply that can be repeated. */
+void host_budget_pace(struct conn *c, size_t bytes, bool has_ended_command); /* It has been fed so many new bytes. */
+void host_budget_leave(struct conn *c);                                      /* It neither has a turn nor awaits one. */
+void host_budget_settle(struct host *h); /* At the end of a turn, charges the requests and resumes uploads. */
 void host_budget_evict(struct budget_account *a, size_t bytes);
 
 /* host_requests.c */
@@ -194,7 +206,7 @@ void host_expire_closing(struct host *h); /* the requests of closing connections
 bool host_is_owner(const struct request *r); /* A connection has submitted it. */
 bool host_owner_is_gone(const struct request *r);
 void host_reply(struct conn *c, const struct kv_reply *reply);     /* gives it to the gate */
-void host_uncount(struct conn *c);                                 /* one pending request less */
+bool host_requests_are_counted(const struct host *h);              /* Checks (4). */
 
 /* host_departure.c */
 void host_note_departure(struct conn *c); /* Its input has just ended, or its socket has closed. */

@@ -28,7 +28,8 @@ static void set_reading(struct conn *c, bool want)
 
 void host_io_update_reading(struct conn *c)
 {
-    set_reading(c, (!c->blocked || reads_ahead(c)) && !c->gate.closing && !c->has_input_ended && !conn_is_leaving(c));
+    bool has_room = (!c->blocked || reads_ahead(c)) && !kv_list_is_linked(&c->in_uploads);
+    set_reading(c, has_room && !c->gate.closing && !c->has_input_ended && !conn_is_leaving(c));
 }
 
 void host_io_stop_reading(struct conn *c)
@@ -42,6 +43,8 @@ static void conn_feed(struct conn *c, struct kv_slice bytes)
     if (c->dead || c->gate.closing) return;
     if (bytes.size == 0) worker_clock_forget(c->h->w);
     bool buffered = c->in.size > 0;
+    size_t new_bytes = bytes.size;
+    uint64_t commands = c->gate.commands;
     if (buffered) {
         kv_buf_append_slice(&c->in, bytes);
         bytes = kv_buf_slice(&c->in);
@@ -57,9 +60,9 @@ static void conn_feed(struct conn *c, struct kv_slice bytes)
     c->blocked = err == KV_BUSY;
     if (err != KV_OK && err != KV_BUSY) c->gate.closing = true;
     if (c->in.failed) c->gate.closing = true;
-    host_io_update_reading(c);
     conn_set_dirty(c);
-    host_budget_charge(c);
+    host_budget_pace(c, new_bytes, c->gate.commands != commands && !c->blocked);
+    host_io_update_reading(c);
 }
 
 static void input_ended(struct conn *c)

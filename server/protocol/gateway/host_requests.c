@@ -6,25 +6,16 @@
 
 /* Requests between gate_services.submit() and gate_ops.reply(). Replies reach the gate as they come; a gate that must
  * send them in order keeps that queue itself. */
-enum { WINDOW_BYTES = 4 << 20, WINDOW_SMALL_BYTES = 256 }; /* of requests in flight, over all connections */
-
-void host_uncount(struct conn *c)
-{
-    struct gate *g = &c->gate;
-    assert(g->pending > 0 && c->window_bytes <= c->h->window_bytes);
-    if (c->h->window_bytes > 0) { /* an average request's worth; the last reply settles the rest */
-        size_t bytes = c->window_bytes / g->pending;
-        c->window_bytes -= bytes;
-        c->h->window_bytes -= bytes;
-    }
-    g->pending--;
-    assert(g->pending > 0 || c->window_bytes == 0);
-}
+enum {
+    WINDOW_BYTES = 4 << 20, /* of requests in flight, over all ordered connections */
+    SMALL_BYTES = 256       /* Smaller requests are limited by their number alone. */
+};
 
 bool host_answered(struct gate *g)
 {
     struct conn *c = conn_of(g);
-    host_uncount(c);
+    assert(g->pending > 0);
+    g->pending--;
     conn_set_dirty(c);
     return !c->dead;
 }
@@ -47,28 +38,31 @@ void host_reply(struct conn *c, const struct kv_reply *reply)
     if (reply->value.size > UNCHARGED_BYTES_MAX) host_budget_charge(c);
 }
 
-/* A gate without an order starts all reads that arrive, before it knows the size of any reply. A read can be repeated,
- * so its reply is not kept for a client that has left a whole limit.output unread. */
-static bool is_surplus_read(const struct conn *c, const struct request *r, const struct kv_reply *reply)
+/* An ordered gate starts only the reads whose replies it expects to fit its share of limit.client_memory. Others cannot
+ * wait for that, since their reads are independent. But they can repeat a read, so its reply is dropped if it does not
+ * fit. A client then gets KV_BUSY, and another node routes the read again. */
+static void reply_within_share(struct conn *c, const struct request *r, const struct kv_reply *reply)
 {
-    if (reply->value.size <= UNCHARGED_BYTES_MAX || c->gate.is_node || c->gate.ops->ordered) return false;
-    return !r->is_write && kv_op_info(r->body.op)->kind == KV_OP_KIND_R &&
-           host_io_unsent_bytes(c) > c->h->w->config->output_max;
-}
-
-static void refuse_surplus_read(struct conn *c, uint64_t id)
-{
-    host_reply(c, &(struct kv_reply){.id = id,
-                                     .err = KV_BUSY,
+    bool may_drop = reply->value.size > UNCHARGED_BYTES_MAX && !c->gate.ops->ordered && !r->is_write &&
+                    kv_op_info(r->body.op)->kind == KV_OP_KIND_R;
+    if (!may_drop || host_io_unsent_bytes(c) <= host_budget_reply_bytes(c)) {
+        host_reply(c, reply);
+        return;
+    }
+    host_reply(c, &(struct kv_reply){.id = reply->id,
+                                     .err = c->gate.is_node ? KV_NOT_LEADER : KV_BUSY,
                                      .applied = KV_APPLIED_NO,
-                                     .retry_after_ms = 20,
+                                     .retry_after_ms = c->gate.is_node ? 0 : 20,
                                      .node = c->h->w->node_id,
-                                     .detail = kv_str("this connection has left limit.output of replies unread")});
+                                     .detail = kv_str("this connection has left too many replies unread")});
 }
 
 static void request_done(struct request *r, const struct kv_reply *reply)
 {
     struct conn *c = r->owner;
+    assert(r->command->held_bytes <= c->h->request_bytes);
+    c->h->request_bytes -= r->command->held_bytes;
+    if (c->gate.ops->ordered) c->h->window_bytes -= r->command->held_bytes;
     if (r->command->needs_client) c->is_listening = false;
     if (!c->gate.is_node) traffic_end(&c->h->traffic, &c->gate, r, reply);
     if (!host_answered(&c->gate)) return;
@@ -79,8 +73,7 @@ static void request_done(struct request *r, const struct kv_reply *reply)
     if (c->gate.is_node && c->h->stopping && reply->err == KV_CLOSED && reply->applied == KV_APPLIED_MAYBE) return;
     if (r->command->read_undeclared && c->gate.ops->read_undeclared != NULL)
         c->gate.ops->read_undeclared(&c->gate, reply->id);
-    if (is_surplus_read(c, r, reply)) refuse_surplus_read(c, reply->id);
-    else host_reply(c, reply);
+    reply_within_share(c, r, reply);
 }
 
 void host_expire_closing(struct host *h)
@@ -113,12 +106,20 @@ bool host_confirm_listener(struct gate *g)
     return c->is_listening;
 }
 
-/* What a request counts against WINDOW_BYTES. Small ones are limited by their number alone. */
-static size_t window_cost(const struct kv_request *request)
+static size_t cost_of(const struct kv_request *request)
 {
-    size_t bytes = 0;
+    size_t bytes = request->arg_count * sizeof *request->args;
     for (uint32_t i = 0; i < request->arg_count; i++) bytes += request->args[i].size;
-    return bytes < WINDOW_SMALL_BYTES ? 0 : bytes;
+    return bytes < SMALL_BYTES ? 0 : bytes;
+}
+
+/* Requests leave most of limit.client_memory to input, replies and commits. Another node's request is refused only if
+ * it comes from a client, and only later than those of this node, since it cannot wait in its socket. */
+static bool lacks_memory(const struct conn *c, const struct kv_request *body, size_t cost)
+{
+    uint64_t limit_bytes = c->h->w->budget.limit_bytes;
+    if (cost == 0 || c->h->request_bytes <= (c->gate.is_node ? limit_bytes / 3 * 2 : limit_bytes / 3)) return false;
+    return !c->gate.is_node || body->order != KV_ORDER_NONE || kv_op_route(body->op) == KV_CMD_ROUTE_KEYS;
 }
 
 /* Flow control for pipelines. A command beyond the window stays in the socket, where it takes no memory and its
@@ -159,13 +160,14 @@ static void start(struct gate *g, const struct kv_request *body, size_t cost, ui
 {
     struct conn *c = conn_of(g);
     struct worker *w = c->h->w;
-    struct request *r = request_make(w);
+    bool is_short = lacks_memory(c, body, cost);
+    struct request *r = is_short ? nullptr : request_make(w);
     if (r == NULL) {
         struct kv_reply reply = {.id = body->id,
                                  .err = KV_BUSY,
                                  .retry_after_ms = 50,
                                  .node = w->node_id,
-                                 .detail = kv_str("the node is over limit.queue")};
+                                 .detail = kv_str(is_short ? REQUEST_EVICTED_WHY : "the node is over limit.queue")};
         if (g->is_node && body->order != KV_ORDER_NONE) order_link_reject(&c->link_order, body);
         g->ops->reply(g, &reply);
         return;
@@ -181,8 +183,9 @@ static void start(struct gate *g, const struct kv_request *body, size_t cost, ui
     if (body->led_only) note_connected(c, r);
     if (g->pending == 0 && !c->blocked) c->busy_ns = worker_event_now_ns(w);
     g->pending++;
-    c->window_bytes += cost;
-    c->h->window_bytes += cost;
+    command->held_bytes = (uint32_t)cost;
+    c->h->request_bytes += cost;
+    if (g->ops->ordered) c->h->window_bytes += cost;
     if (!g->is_node) traffic_begin(r);
     if (!enter_queue(c, r, queue_id)) request_fail(r, KV_BUSY, "out of memory");
     else if (g->is_node) request_start(r);
@@ -205,10 +208,23 @@ enum kv_err host_submit(struct gate *g, const struct kv_request *body)
         body = &followed;
     }
     if (!g->is_node && g->pending >= w->config->requests_max) return KV_BUSY;
-    size_t cost = g->ops->ordered ? window_cost(body) : 0;
-    if (is_beyond_window(c, cost)) return KV_BUSY;
+    size_t cost = cost_of(body);
+    if (is_beyond_window(c, cost) || (g->ops->ordered && lacks_memory(c, body, cost))) return KV_BUSY;
     if (!g->is_node && body->order != KV_ORDER_NONE && !order_choose_queue(&c->order, w, body, &queue_id))
         return KV_BUSY;
     start(g, body, cost, queue_id);
     return KV_OK;
+}
+
+/* A request may grow when the node rewrites it: a logged read repeats its key, and a batch of pops its arguments. */
+bool host_requests_are_counted(const struct host *h)
+{
+    uint64_t place = 0, bytes = 0;
+    for (const struct request *r; (r = request_open_next(h->w, &place)) != nullptr;) {
+        if (r->done != request_done) continue;
+        bytes += r->command->held_bytes;
+        bool has_copy = r->memory != nullptr && !r->command->is_probed && !r->command->needs_client;
+        if (has_copy && cost_of(&r->body) > 2 * (size_t)r->command->held_bytes + 4 * SMALL_BYTES) return false;
+    }
+    return bytes == h->request_bytes;
 }

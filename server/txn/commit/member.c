@@ -65,9 +65,8 @@ void txn_member_free(struct txn_member *m)
 
 size_t txn_member_bytes(const struct txn_member *m)
 {
-    return sizeof *m + (m->request != NULL ? m->request_bytes : 0) + m->plan.memory.size +
-           txn_listings_bytes(&m->listings) + m->found.size + m->result.effects.size_bytes + m->result.value.size +
-           budget_buffer_bytes(&m->scripts.runner.messages);
+    return sizeof *m + m->plan.memory.size + txn_listings_bytes(&m->listings) + m->found.size +
+           m->result.effects.size_bytes + m->result.value.size + budget_buffer_bytes(&m->scripts.runner.messages);
 }
 
 bool txn_member_uses(const struct txn_member *m, uint64_t hash)
