@@ -85,6 +85,7 @@ enum entry_rule {
     ENTRY_MACHINES = 7,             /* A node's row names its machine. */
     ENTRY_SWAPPED_NAMES = 7,        /* A restore gives the name of a CP keyspace to other storage, and copies no row. */
     ENTRY_WHOLE_REPLIES = 7,        /* The dedup record of a write keeps its whole reply. */
+    ENTRY_MEMORY_ALLOWANCE = 7,     /* A write that needs much memory is refused, and then runs in a batch. */
     ENTRY_VERSION_BASES = 7,        /* Loading a partition raises the epoch of its versions. */
 };
 /* clang-format on */

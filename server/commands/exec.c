@@ -136,6 +136,44 @@ static void run(struct exec *x, enum kv_op op, const struct kv_slice *args, uint
         name_missing_option(x, op, args, arg_count);
 }
 
+/* An argument may become two rows, each with a change of its own. The commands of a transaction share an allowance. */
+static void grant_allowance(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
+{
+    constexpr uint32_t ARGUMENT_SHARE = 16384; /* By default that is 512 bytes. */
+    uint64_t base_bytes = server_limits.entry_memory_bytes;
+    bool is_clients_write = x->is_write && (x->is_metered || op == KV_OP_TXN);
+    if (x->may_reserve && is_clients_write && entry_has(x, ENTRY_MEMORY_ALLOWANCE)) x->allowance_bytes = base_bytes;
+    if (x->allowance_bytes == 0 || op == KV_OP_TXN) return;
+    for (uint32_t i = 0; i < arg_count; i++) x->allowance_bytes += 2 * args[i].size + base_bytes / ARGUMENT_SHARE;
+}
+
+/* The excess ends the command as a fault does, so that it also ends a transaction. */
+bool exec_allows(struct exec *x, uint64_t bytes)
+{
+    if (x->allowance_bytes == 0 || bytes <= x->allowance_bytes) return true;
+    if (x->failed != KV_OK) return false;
+    x->is_over_allowance = true;
+    x->failed = KV_NO_MEMORY;
+    return false;
+}
+
+/* Replicas must agree on the sum, so a change counts with a fixed size, and only the command itself is metered. */
+bool exec_may_hold(struct exec *x, uint64_t more_bytes)
+{
+    constexpr uint64_t CHANGE_BYTES = 128;
+    if (x->allowance_bytes == 0 || !x->is_metered || x->is_unlimited) return true;
+    return exec_allows(x, x->scratch.used + x->rows->size + x->op_count * CHANGE_BYTES + x->reply->size + more_bytes);
+}
+
+static void refuse_over_allowance(struct exec *x)
+{
+    x->failed = x->refused = KV_OK;
+    x->is_over_allowance = false;
+    x->is_oversized = true;
+    events_clear(x->events);
+    exec_refuse(x, KV_NO_MEMORY, "BUSY the write needs too much memory for a log entry (applied: no)");
+}
+
 enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
 {
     assert(exec_runs(op));
@@ -144,7 +182,10 @@ enum kv_err exec_run(struct exec *x, enum kv_op op, const struct kv_slice *args,
     x->is_write = kv_op_writes(op);
     x->is_metered = kv_op_is_redis(op) && entry_has(x, ENTRY_METERED_COMMANDS);
     x->is_use = x->uses != NULL && !kv_op_has(op, KV_CMD_NO_TOUCH);
+    grant_allowance(x, op, args, arg_count);
     run(x, op, args, arg_count);
+    if (x->is_over_allowance && x->may_reserve) refuse_over_allowance(x);
+    if (x->may_reserve) x->allowance_bytes = 0;
     x->is_metered = x->is_use = false;
     x->work += x->glob_steps / EXEC_GLOB_STEPS_PER_WORK;
     check_reply(x);
@@ -209,6 +250,7 @@ struct exec exec_nested(const struct exec *x)
 {
     struct exec nested = {0};
     memcpy(&nested, x, offsetof(struct exec, ops)); /* the inputs come first */
+    nested.scratch.size_max = x->scratch.size_max;
     return nested;
 }
 
@@ -234,6 +276,8 @@ bool exec_keep(struct exec *x, size_t row_bytes)
     if (row_bytes < STORED_ROW_LARGE_BYTES || !x->is_metered || x->chunks != NULL) return true;
     uint32_t bytes_max = server_limits.command_scratch_bytes / 4;
     x->kept_bytes += row_bytes;
+    if (!x->is_unlimited && !exec_allows(x, x->kept_bytes))
+        return false; /* Apart, since a reply mostly repeats them. */
     if (x->kept_bytes <= bytes_max) return true;
     if (!x->is_write)
         return x->state->is_short_of_room == NULL || !x->state->is_short_of_room(x->state) ||

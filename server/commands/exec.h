@@ -19,7 +19,11 @@
  *
  * A command can end early in two ways, and both discard all its changes:
  * - A refusal depends only on the arguments and the state, so every replica makes it. It becomes the reply.
- * - A fault is local: I/O, memory, corruption. exec_run() returns it, and the reply must not be used. */
+ * - A fault is local: I/O, memory, corruption. exec_run() returns it, and the reply must not be used.
+ *
+ * A fault at apply stops the replica. So the entry of a client's write has an allowance of memory, which depends only
+ * on its arguments. Every replica refuses an entry that would exceed it, with KV_NO_MEMORY in `err`. The write then
+ * runs in a batch, which executes on one node and logs only its effects (request/planner.h). */
 
 /* From a state: its reader has used up a limit. The command is refused. Any other error but KV_NOT_FOUND is a fault. */
 #define EXEC_EXHAUSTED KV_TOO_BIG
@@ -117,6 +121,7 @@ struct exec {
     struct exec_unranked *unranked;    /* any command may set it; no result depends on it; may be NULL */
     struct exec_uses *uses;            /* hears of each live key that a command loads; may be NULL */
     struct slot_span *used_slots;      /* widened by the slot of each key that a command uses; may be NULL */
+    uint64_t allowance_bytes;          /* exec_run() sets it for a client's write at apply. It is 0 otherwise. */
     /* out */
     struct store_op *ops; /* writes: changes in order; points into memory owned by this struct */
     uint32_t op_count, op_capacity;
@@ -150,7 +155,8 @@ struct exec {
     bool may_reserve;              /* in: this is a log entry of its own */
     bool is_bare;                  /* in: it is all of a transaction */
     bool is_divisible;             /* private: the command could run in chunks */
-    bool is_oversized;             /* and was refused for a limit that chunks do not have; `err` is KV_TOO_BIG */
+    bool is_oversized;             /* It was refused for a limit that chunks or a batch do not have, as `err` says. */
+    bool is_over_allowance;        /* private: its fault only stands for an exceeded allowance */
     enum kv_err err;               /* KV_OK, also when the reply is a Redis error such as -WRONGTYPE; KVCAS, KVPUT NX, KVDEL: KV_CONDITION, KV_NOT_FOUND */
 };
 

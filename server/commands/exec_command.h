@@ -27,6 +27,9 @@ struct exec_entry { /* a key and what the state has under it */
 
 /* Counts bytes read towards command_read_bytes, which bounds the time of a command. False: refused. */
 bool exec_charge(struct exec *x, uint64_t bytes);
+/* These return whether the allowance (exec.h) covers so many bytes, and otherwise end the command. */
+bool exec_allows(struct exec *x, uint64_t bytes);
+bool exec_may_hold(struct exec *x, uint64_t more_bytes); /* It adds what the command holds already. */
 static inline bool exec_can_go_on_in_chunks(const struct exec *x)
 {
     return x->is_divisible && (x->may_reserve || x->is_bare);

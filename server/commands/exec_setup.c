@@ -31,6 +31,7 @@ void exec_init(struct exec *x, const struct exec_setup *setup)
     x->uses = is_provided(setup->uses) ? setup->uses : NULL;
 
     x->wall_ms = 0;
+    x->scratch.size_max = 0;
     x->known_key = NULL;
     x->deletions = NULL;
     /* Some entries are applied without exec_run(), and must not find the results of an earlier command. */

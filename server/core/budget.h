@@ -37,6 +37,14 @@ static inline uint64_t budget_slack(const struct budget *b)
     return b->used_bytes < b->limit_bytes / 2 ? b->limit_bytes / 2 - b->used_bytes : 0;
 }
 
+/* Returns the working memory for a command that runs on this node alone. Only one runs at a time, and it frees that
+ * memory before anything is charged, so it needs no account. */
+static inline size_t budget_working_bytes(const struct budget *b)
+{
+    enum { LEAST_BYTES = 16 << 20 };
+    return b->used_bytes + LEAST_BYTES < b->limit_bytes ? b->limit_bytes - b->used_bytes : LEAST_BYTES;
+}
+
 /* A buffer grows by doubling, and pages that were never written take no memory. */
 static inline size_t budget_buffer_bytes(const struct kv_buf *buffer)
 {

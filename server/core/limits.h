@@ -21,6 +21,7 @@ enum { GROUP_WORK_PER_TICK = 256 << 10 };
     X(command_reply_bytes, 15 << 20, 64, "the reply of a write to a collection; limit.output bounds that of a read")   \
     X(glob_steps, 32 << 20, 16 << 10, "steps in which one command matches its pattern")                                \
     X(command_scratch_bytes, 256 << 20, 1024, "working memory of one command")                                         \
+    X(entry_memory_bytes, 8 << 20, 256, "memory of a write at apply, beyond what its arguments account for")           \
     X(txn_keys, KV_TXN_KEYS_MAX, 4, "distinct keys that a transaction names")                                          \
     X(txn_found_keys, 250000, 4, "those together with the keys that its scripts, patterns and listings find")          \
     X(bulk_elements, 10000000, 64, "elements that a large command reads")                                              \

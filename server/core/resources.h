@@ -19,6 +19,7 @@ uint64_t resources_cgroup_cores(const char *membership, const char *mount); /* l
  * size. 0 if that is unknown, or under a limit of `ulimit -d` or `-v`. */
 uint64_t resources_spare_bytes(void);
 uint64_t resources_spare_in(const char *proc, const char *membership, const char *mount); /* from other files */
+bool resources_can_allocate(size_t bytes); /* Asks the kernel, which refuses under `ulimit -d` or strict overcommit. */
 
 void resources_fit_workers(struct config *c, struct resources granted); /* resolves `workers: 0`; call it first */
 /* Lowers limit.connections until clients cannot take the descriptors that storage and peers need.

@@ -40,7 +40,7 @@ static bool may_overlap(const struct request *r)
 {
     enum kv_op op = r->body.op;
     if (carries_transaction(r)) return true;
-    if (r->reason == PLAN_OVER_BATCH || r->reason == PLAN_OUTGROWN || r->reason == PLAN_LONG_VALUE) return false;
+    if (plan_runs_alone(r->reason)) return false;
     if (kv_op_route(op) != KV_CMD_ROUTE_KEYS && !is_transaction(r)) return false;
     if (kv_op_has(op, KV_CMD_PER_KEY) && r->body.arg_count > server_limits.txn_keys) return false;
     return r->w->handlers[op].start == nullptr && !request_is_anywhere(r) && !request_is_of_system(r) && !is_ap(r);

@@ -14,11 +14,12 @@ static bool is_divisible_read(const struct plan_facts *f)
     return f->spans_partitions && kv_op_has(f->op, KV_CMD_PER_KEY) && !kv_op_writes(f->op);
 }
 
-/* Every replica executes a log entry, and must stop if it lacks the memory. So a transaction with a large read joins a
- * batch, where a lack of memory fails only the transaction. */
+/* Every replica executes a log entry, and must stop if it lacks the memory. So a write that needs much, or a
+ * transaction with a large read, joins a batch. There a lack of memory fails only that request. */
 static bool needs_batch(const struct plan_facts *f)
 {
     const struct txn_plan *t = f->transaction;
+    if (f->reason == PLAN_OVER_ENTRY) return true;
     if (t != nullptr) return f->spans_partitions || t->finds_keys || t->is_read_only || t->has_unloggable_read;
     if (f->spans_partitions && txn_allows(f->op)) return true;
     if (kv_op_has(f->op, KV_CMD_PATTERNS)) return exec_finds_keys(f->op, f->args, f->arg_count);

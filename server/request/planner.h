@@ -30,6 +30,7 @@ enum plan_reason : uint8_t {
 
     /* With these reasons it overlaps with no other command of its connection. */
     PLAN_OVER_BATCH, /* It has proved too large for the batch of its pipeline. */
+    PLAN_OVER_ENTRY, /* It needs more memory than its log entry was allowed at apply (commands/exec.h). */
     PLAN_OUTGROWN,   /* It has proved too large for one log entry, or for one transaction. */
     PLAN_LONG_VALUE  /* It sets a value that no log entry can hold. */
 };
@@ -56,6 +57,11 @@ enum request_plan plan_choose(const struct plan_facts *f);
 static inline bool plan_is_pipelined(enum plan_reason reason)
 {
     return reason == PLAN_PIPELINED || reason == PLAN_PIPELINED_READ;
+}
+
+static inline bool plan_runs_alone(enum plan_reason reason)
+{
+    return reason >= PLAN_OVER_BATCH;
 }
 
 static inline bool plan_is_logged_read(enum plan_reason reason)

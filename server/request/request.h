@@ -164,6 +164,7 @@ enum {
     REQUEST_REPLY_MARGIN_MS = 40 /* A wait for a lock ends so early that its reply reaches the origin in time. */
 };
 #define REQUEST_EVICTED_WHY   "the node is over limit.client_memory"
+#define REQUEST_MEMORY_WHY    "out of memory, or over limit.client_memory"
 #define REQUEST_LOCKED_WHY    "a key stayed locked by a transaction; next: kvctl txn list"
 #define REQUEST_REPLY_TOO_BIG "the reply is over limit.output; ask for less at a time"
 

@@ -4,7 +4,8 @@
 
 /* An attempt has ended with a reply. The request gets another attempt in three cases, and otherwise it finishes:
  *
- * (1) It has proved too large for one entry or transaction, and the planner makes it a large command.
+ * (1) It has proved too large for one entry or transaction, and the planner makes it a large command. Or its entry
+ *     was refused for the memory that it needs, and the planner puts it into a batch.
  * (2) It is a read whose result the order of its connection does not allow to be used (order_read.c).
  * (3) It has timed out during a failover or a pause, is patient (patience.h), and may be repeated. */
 enum { RESTART_MS = 20 };
@@ -20,6 +21,17 @@ static bool continues_as_large(struct request *r, const struct kv_reply *refusal
     if (refusal->applied == KV_APPLIED_MAYBE) request_doubt(r);
     else request_attempt_refused(r);
     return r->w->routers->large(r, refusal);
+}
+
+/* (1). The version is that of the entry's reservation, which has stopped the writes behind it (bulk/staging.h). */
+static bool continues_in_batch(struct request *r, const struct kv_reply *refusal)
+{
+    if (r->plan != PLAN_ENTRY || refusal->version.index == 0 || r->body.hops > 0) return false;
+    request_attempt_refused(r);
+    r->reason = PLAN_OVER_ENTRY;
+    request_update_deadline(r, DEADLINE_PROGRESSED);
+    request_park(r, KV_MS(1));
+    return true;
 }
 
 /* Returns whether another attempt can neither repeat the request's effect nor break the order of its connection. */
@@ -53,6 +65,7 @@ static bool is_retried(struct request *r, struct kv_reply *reply)
 {
     bool has_failed = reply->err != KV_OK && reply->applied != KV_APPLIED_YES;
     if (reply->err == KV_TOO_BIG && continues_as_large(r, reply)) return true;
+    if (reply->err == KV_NO_MEMORY && continues_in_batch(r, reply)) return true;
     if (order_repeats_read(r, reply)) return true;
     return has_failed && r->patient_ns != 0 && restarts(r, reply);
 }
@@ -70,6 +83,9 @@ void request_conclude(struct request *r, struct kv_reply *reply)
 {
     assert(r->state != REQUEST_SUSPENDED && r->state != REQUEST_PACED);
     if (is_retried(r, reply)) return;
+    bool has_no_effect = reply->applied == KV_APPLIED_NO || reply->phase == KV_PHASE_READ;
+    if (reply->err == KV_NO_MEMORY && has_no_effect && r->body.hops == 0)
+        reply->err = KV_BUSY; /* Its client may try again. Until here it must not look like a timeout. */
     if (reply->applied == KV_APPLIED_YES) request_advance(r, REQUEST_DECIDED);
     if (reply->err == KV_POISONED && reply->applied == KV_APPLIED_NO && r->w->poisoned && r->body.hops > 0)
         reply->err = KV_NOT_LEADER; /* Its origin then asks another node. */

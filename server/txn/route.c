@@ -16,7 +16,7 @@ static bool is_one_entry(struct request *r, struct txn_plan *plan, struct partit
     bool spans = plan->finds_keys || plan->has_watch_token;
     *out = spans ? nullptr : request_partition(r->w, plan->keys[0].key);
     for (uint32_t i = 1; i < plan->key_count && !spans; i++) spans = request_partition(r->w, plan->keys[i].key) != *out;
-    plan->runs_at_leader = !spans && !plan->is_read_only && plan->has_unloggable_read;
+    plan->runs_at_leader = !spans && !plan->is_read_only && (plan->has_unloggable_read || r->reason == PLAN_OVER_ENTRY);
     return request_plan(r, (struct plan_facts){.spans_partitions = spans, .transaction = plan}) != PLAN_BATCH;
 }
 

@@ -40,6 +40,11 @@ void swarm_limits_shrink(struct swarm *w)
         sim_note(w->sim, NULL, "limit command_write_bytes = %u, bulk_chunk_bytes = %u",
                  server_limits.command_write_bytes, server_limits.bulk_chunk_bytes);
     }
+    value = kv_hash64(kv_str("allowance"), w->o.seed);
+    if (value % 4 == 0) { /* Many generated writes then exceed their allowance, and run in batches. */
+        server_limits.entry_memory_bytes = server_limits_least.entry_memory_bytes << value / 4 % 3;
+        sim_note(w->sim, NULL, "limit entry_memory_bytes = %u", server_limits.entry_memory_bytes);
+    }
     value = kv_hash64(kv_str("pieces"), w->o.seed);
     if (value % 3 == 0) { /* most generated strings are short */
         server_limits.string_piece_bytes = server_limits_least.string_piece_bytes << value / 3 % 3;

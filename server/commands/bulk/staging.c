@@ -143,8 +143,8 @@ void staging_refuse_oversized(struct exec *x, enum kv_op op, const struct kv_sli
 {
     struct kv_key key;
     struct txn_lock lock;
-    assert(x->refused == KV_TOO_BIG && x->op_count == 0);
-    x->err = KV_TOO_BIG;
+    assert((x->refused == KV_TOO_BIG || x->refused == KV_NO_MEMORY) && x->op_count == 0);
+    x->err = x->refused;
     x->read_version = (struct kv_version){0};
     if (!x->may_reserve || MUTANT(bulk_is_overtaken)) return;
     if (!lowest_key(x, kv_op_key_args(kv_op_info(op), args, arg_count), &key)) return;
@@ -159,7 +159,7 @@ void staging_refuse_oversized(struct exec *x, enum kv_op op, const struct kv_sli
                              .since_ms = x->clock_ms,
                              .step = {.id = staging_reservation_id(primary, x->version),
                                       .flags = TXN_STEP_RESERVES,
-                                      .ttl_ms = RESERVATION_TTL_MS,
+                                      .ttl_ms = x->err == KV_TOO_BIG ? RESERVATION_TTL_MS : 0,
                                       .primary = primary}};
     txn_lock_put(x, primary, &lock);
     x->read_version = x->version;

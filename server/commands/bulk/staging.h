@@ -15,7 +15,9 @@ void staging_abort(struct exec *x, struct kv_slice encoded_key);
 
 /* Ends a command that is over the limits of one log entry, with KV_TOO_BIG. If it is an entry of its own, it leaves a
  * reservation: a lock on its lowest key that holds back all writes of the partition, so that none of a pipeline
- * overtakes it. x->read_version is then the grant of that lock. The first TXSTAGE turns it into a long lock. */
+ * overtakes it. x->read_version is then the grant of that lock. The first TXSTAGE turns it into a long lock.
+ * A write that is over its allowance of memory ends likewise, with KV_NO_MEMORY. Its reservation only has to stop the
+ * writes that are already in the log, so it is overdue at once, and recovery removes it. */
 void staging_refuse_oversized(struct exec *x, enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
 struct txn_id staging_reservation_id(struct kv_slice encoded_key, struct kv_version grant);
 #endif

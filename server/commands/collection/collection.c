@@ -12,8 +12,8 @@
 /* The value of an element row is its checksum (row_seal()), then the name that its key had to shorten, if any, behind
  * a 32-bit size, then the payload. */
 enum { NAME_SIZE_BYTES = ELEMENT_NAME_SIZE_BYTES };
-/* A command that can run in chunks does so beyond these, rather than hold the loop for long. A coordinator runs a
- * command again after each fetch, so it gives up sooner. */
+/* A command that can run in chunks does so beyond these, rather than hold the loop for long. A batch across
+ * partitions runs a command again after each fetch, so it gives up sooner. */
 enum { ENTRY_SCRATCH_BYTES = 16 << 20, COORDINATOR_SCRATCH_BYTES = 4 << 20, SAMPLED_COPY_ELEMENTS = 16384 };
 
 enum { PASSING_PAGE_BYTES = 48 << 10, KEPT_PAGE_BYTES = 1 << 20 };
@@ -39,7 +39,7 @@ void *collection_alloc(struct exec *x, size_t count, size_t size)
 {
     if (!exec_is_running(x)) return NULL;
     uint32_t bytes_max = server_limits.command_scratch_bytes;
-    uint32_t undivided_max = x->reaches_all_keys ? COORDINATOR_SCRATCH_BYTES : ENTRY_SCRATCH_BYTES;
+    uint32_t undivided_max = x->locked != NULL ? COORDINATOR_SCRATCH_BYTES : ENTRY_SCRATCH_BYTES;
     if (exec_can_go_on_in_chunks(x) && bytes_max > undivided_max) bytes_max = undivided_max;
     if ((count > bytes_max / size || x->scratch.used + count * size > bytes_max) && !x->is_unlimited) {
         x->is_oversized = x->is_divisible;
@@ -47,6 +47,7 @@ void *collection_alloc(struct exec *x, size_t count, size_t size)
                     applied_no(x));
         return NULL;
     }
+    if (!exec_may_hold(x, count * size)) return NULL;
     void *memory = kv_arena_alloc(&x->scratch, count * size);
     if (memory == NULL && x->probing) exec_refuse(x, KV_BUSY, "BUSY out of memory%s", applied_no(x));
     else if (memory == NULL) x->failed = KV_NO_MEMORY;
@@ -62,7 +63,8 @@ void *upkeep_alloc(struct exec *x, size_t size)
 
 static bool reply_fits(struct exec *x)
 {
-    if (!x->is_write || x->reply->size - x->reply_start <= server_limits.command_reply_bytes) return true;
+    if (!x->is_write || x->reply->size - x->reply_start <= server_limits.command_reply_bytes)
+        return exec_may_hold(x, 0);
     if (x->chunks != NULL) return true;
     if (exec_is_running(x)) x->is_oversized = x->is_divisible;
     return exec_refuse(x, KV_TOO_BIG, "ERR command returns more than %s (applied: no)",
@@ -182,6 +184,7 @@ static bool begin_write(struct collection *c)
     if (!exec_is_running(x)) return false;
     if (x->rows->size - c->spilled_bytes > server_limits.command_write_bytes && x->chunks == NULL && !x->is_unlimited)
         return collection_refuse_writes(x);
+    if (!exec_may_hold(x, 0)) return false;
     if (c->is_writable) return true;
     if (collection_key_is_cut(x, kv_key_slice(&c->entry.key)))
         return exec_refuse(x, KV_BAD_ARGUMENT,

@@ -196,7 +196,7 @@ static bool is_within_limits(struct txn_execution *r)
 {
     const struct txn_result *result = r->result;
     if (result->value.failed && !result->value.is_over_limit) r->x.failed = KV_NO_MEMORY;
-    if (r->x.failed != KV_OK) return false;
+    if (r->x.failed != KV_OK || !exec_allows(&r->x, result->effects.size_bytes + result->value.size)) return false;
     if (result->effects.size_bytes - result->effects.packed_bytes > r->upkeep_bytes + server_limits.txn_write_bytes)
         refuse_over_limit(r, "writes", server_limits.txn_write_bytes);
     else if (result->effects.size_bytes > server_limits.txn_row_bytes)
@@ -587,6 +587,7 @@ enum kv_err txn_execute(const struct txn_plan *p, const struct exec *context, co
         if (sequence_sub != NULL) record_sequence(&r, sequence_id);
     }
     out->reply.value = kv_buf_slice(&out->value);
+    out->is_over_allowance = r.x.is_over_allowance;
     exec_free(&r.x);
     kv_buf_free(&r.rows);
     return out->value.failed ? KV_NO_MEMORY : r.x.failed;
@@ -615,6 +616,7 @@ void exec_txn(struct exec *x, const struct kv_slice *a, uint32_t n)
     if (err == KV_BAD_ARGUMENT || (err == KV_TOO_BIG && !plan.is_undecoded))
         exec_deny(x, err, "%s (applied: no)", plan.error);
     else x->failed = err == KV_OK ? txn_execute(&plan, x, NULL, &result) : KV_NO_MEMORY;
+    x->is_over_allowance = result.is_over_allowance;
     if (err == KV_OK && x->failed == KV_OK) {
         for (const struct overlay_change *c = result.effects.first; c != NULL; c = c->next) exec_emit(x, &c->op);
         kv_buf_append_slice(x->reply, result.reply.value);

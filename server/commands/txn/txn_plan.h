@@ -82,6 +82,7 @@ struct txn_result {
     bool script_added_data;
     bool has_flushed;
     bool is_unrecordable;   /* It was refused because its record could not hold its reply. */
+    bool is_over_allowance; /* This is the reason for its KV_NO_MEMORY (exec.h). */
     bool kept_to_declared;  /* its scripts and SORTs read only keys that they name. False too if that is unknown */
     struct slot_span found; /* of the keys that its commands used, if its plan finds keys in a hash keyspace */
     struct kv_reply reply; /* err, value, version and expire_ms, as client/wire/txn.h describes */

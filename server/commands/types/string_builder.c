@@ -74,7 +74,7 @@ static bool target_open(struct string_builder *b, struct kv_slice target, size_t
     if (!string_fits(x, size) || !string_may_have_pieces(x, &b->key)) return false;
     if (chunks_divide(x)) return target_stage(b, target);
     if (size > server_limits.command_write_bytes && exec_can_go_on_in_chunks(x)) return collection_refuse_writes(x);
-    if (!exec_load_header(x, target, &old)) return false;
+    if (!exec_may_hold(x, size) || !exec_load_header(x, target, &old)) return false;
     if (old.stored && head_has_rows(&old.value)) exec_delete_elements(x, &b->key);
     return true;
 }

@@ -217,7 +217,7 @@ static void answer(struct applying *a, const struct apply_ahead *ahead, struct r
     if (is_of_key && load_count(&g->w->replicas->loads, &g->load, kind))
         load_sample_command(g, kind, &(struct kv_txn_command){c->op, c->args, c->arg_count});
     if (reply->err == KV_VOIDED) reply->applied = KV_APPLIED_NO; /* also where a record said so */
-    if (reply->err == KV_TOO_BIG && waiting->memory == NULL) waiting->body.args = a->command->args; /* for bulk/ */
+    if (reply->err != KV_OK && waiting->memory == NULL) waiting->body.args = a->command->args; /* for a retry */
     reply->partition = g->id;
     reply->index = a->index;
     reply->range_epoch = g->descriptor.range_epoch;

@@ -8,7 +8,7 @@
 static void read_failed(struct group *g, enum kv_err err, struct kv_reply *reply)
 {
     if (err == KV_NO_MEMORY) {
-        *reply = (struct kv_reply){.err = KV_BUSY, .phase = KV_PHASE_READ, .detail = kv_str("out of memory")};
+        *reply = (struct kv_reply){.err = err, .phase = KV_PHASE_READ, .detail = kv_str(REQUEST_MEMORY_WHY)};
         return;
     }
     execute_fault(g, "read-failed", g->applied, err);
@@ -36,6 +36,7 @@ static enum kv_err run(struct group *g, const struct command *c, struct exec *x)
     size_t bytes_max = g->w->config->output_max;
     if (kv_op_has(c->op, KV_CMD_POINT) && bytes_max < WHOLE_REPLY_BYTES) bytes_max = WHOLE_REPLY_BYTES;
     x->reply->size_max = is_limited ? bytes_max : 0;
+    x->scratch.size_max = budget_working_bytes(&g->w->budget);
     enum kv_err err = execute_run(g, c, x);
     x->reply->size_max = 0;
     return err;

@@ -11,6 +11,7 @@
 #include "server/commands/txn/txn_vote.h"
 #include "server/core/archive_clock.h"
 #include "server/core/feature.h"
+#include "server/core/resources.h"
 #include "server/replica/group/poll.h"
 #include "server/replica/group/rest.h"
 #include "server/request/request.h"
@@ -147,6 +148,17 @@ static uint64_t archive_stamp(struct group *g)
     return MUTANT(archive_by_wall_clock) ? now : *clock;
 }
 
+/* Applying an entry takes several times its size, mostly for each of its rows. A leader refuses a client's large write
+ * if its own process cannot get that memory. The end of a transaction cannot be refused. */
+static bool lacks_memory(const struct command *c, size_t entry_bytes)
+{
+    enum { CHECKED_BYTES = 64 << 10, ROW_BYTES = 384, EFFECT_BYTES = 48, COPIES = 4 };
+    if (entry_bytes < CHECKED_BYTES || command_source(c->op) == WRITE_OF_UPKEEP || txn_step_unlocks(c->op))
+        return false;
+    size_t rows = kv_op_is_redis(c->op) ? c->arg_count : entry_bytes / EFFECT_BYTES;
+    return !resources_can_allocate(COPIES * entry_bytes + ROW_BYTES * rows);
+}
+
 /* Completes the command, which is the caller's. */
 static enum kv_err propose(struct group *g, struct command *c, bool is_conf, uint64_t *index)
 {
@@ -162,9 +174,12 @@ static enum kv_err propose(struct group *g, struct command *c, bool is_conf, uin
     if (g->staged == NULL) g->staged = staged_make(w);
     struct group_staged *staged = g->staged;
     command_encode(c, &staged->bytes);
-    if (staged->bytes.failed || staged->bytes.size - staged->used > LOG_ENTRY_BYTES_MAX) {
+    size_t entry_bytes = staged->bytes.size - staged->used;
+    if (entry_bytes > LOG_ENTRY_BYTES_MAX) err = KV_TOO_BIG;
+    else if (staged->bytes.failed || lacks_memory(c, entry_bytes)) err = KV_NO_MEMORY;
+    if (err != KV_OK) {
         unstage(g);
-        return KV_TOO_BIG;
+        return err;
     }
     raft_index first;
     enum raft_verdict v = raft_propose(g->raft, 1, is_conf, &first, worker_event_now_ns(w));
@@ -269,7 +284,7 @@ bool group_propose_write(struct group *g, struct request *r)
     /* The phase tells a client's later commands that the whole partition is busy, and not only one key. */
     if (err == KV_BUSY && kv_op_route(c.op) != KV_CMD_ROUTE_STEP) r->phase = KV_PHASE_REPLICATE;
     if (err != KV_OK) {
-        request_fail(r, err, NULL);
+        request_fail(r, err, err == KV_NO_MEMORY ? "out of memory" : NULL);
         return false;
     }
     request_enter(r, REQUEST_PROPOSED);

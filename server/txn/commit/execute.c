@@ -77,6 +77,7 @@ bool execute_context(struct coordinator *c, struct exec *out)
                                         .uses = w->replicas->has_budgets ? w->replicas->uses : EXEC_ABSENT});
     if (d != nullptr) out->range = (struct kv_range){kv_key_slice(&d->from), kv_key_slice(&d->to)};
     if (d != nullptr) out->version = c->version;
+    out->scratch.size_max = budget_working_bytes(&w->budget);
     if (c->machine.mode == COMMIT_OPTIMISTIC) out->version = TXN_PENDING;
     return true;
 }

@@ -229,7 +229,7 @@ static enum commit_event refuse(struct coordinator *c)
     struct txn_member *m = &c->large->member;
     struct kv_reply failure = c->driver.reply.err == c->err ? c->driver.reply : (struct kv_reply){.err = c->err};
     if (c->err == KV_NOT_FOUND) failure = TXN_BUSY("it lost its locks");
-    if (c->err == KV_NO_MEMORY) failure = TXN_BUSY("out of memory");
+    if (c->err == KV_NO_MEMORY) failure.detail = kv_str(REQUEST_MEMORY_WHY);
     coordinator_pin(c, true);
     txn_batch_end_commit(&c->batch);
     if (m->request != nullptr && c->err == KV_TOO_BIG && !request_may_have_applied(m->request))

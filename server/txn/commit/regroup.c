@@ -28,7 +28,7 @@ void regroup_fail(struct coordinator *c, struct txn_member *m, enum kv_err err)
     } else if (err == KV_TOO_BIG || why[0] != 0) {
         txn_member_refuse(m, err, why[0] != 0 ? why : TXN_CACHE_TOO_BIG);
     } else if (err == KV_NO_MEMORY) {
-        txn_member_fail(m, TXN_BUSY("out of memory"));
+        txn_member_fail(m, (struct kv_reply){.err = err, .detail = kv_str(REQUEST_MEMORY_WHY)});
     } else {
         txn_member_fail(m, d->reply.err == err ? d->reply : (struct kv_reply){.err = err});
     }

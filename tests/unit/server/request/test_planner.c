@@ -81,6 +81,7 @@ static const struct {
     ROW(ENTRY, KVREAD, .arg_count = 3, .reason = PLAN_LOGGED_READ),
     ROW(READ, GET, .arg_count = 1, .reason = PLAN_UNBATCHED),
     ROW(ENTRY, SET, .reason = PLAN_OVER_BATCH),
+    ROW(BATCH, RENAME, .reason = PLAN_OVER_ENTRY),
     ROW(BATCH, RENAME, SPANS, .reason = PLAN_OVER_BATCH),
 
     /* What is too large runs in chunks at its origin, or locks whole partitions. */
