@@ -33,7 +33,7 @@ bool fan_keys(struct request *r, const struct kv_key_rule *rule, bool gathers_va
 {
     struct worker *w = r->w;
     uint32_t n = r->body.arg_count;
-    assert(!r->is_write);
+    assert(!r->is_write && n > 1);
     for (uint32_t i = 0; i < n; i++)
         if (request_partition_of(w, rule, r->body.args[i], &(struct partition *){NULL}) != KV_OK) return false;
     uint32_t *part_of = calloc(n, sizeof *part_of);
