@@ -35,7 +35,9 @@ daemon kube-apiserver --etcd-servers "$store" --bind-address 0.0.0.0 --secure-po
     --service-account-issuer test --service-account-key-file "$T/tls.key" \
     --service-account-signing-key-file "$T/tls.key" --feature-gates PodTopologyLabelsAdmission=true \
     --disable-admission-plugins TaintNodesByCondition
-until_ok 120 kubectl get --raw /readyz || die "the API server does not start: $(tail -n 5 "$T/kube-apiserver.out")"
+# On a busy machine, polling with kubectl would take the processor from the API server.
+until_ok 120 curl --silent --fail --cacert "$T/tls.crt" "https://127.0.0.1:$P/readyz" ||
+    die "the API server does not start: $(tail -n 5 "$T/kube-apiserver.out")"
 controllers=statefulset,job,deployment,replicaset,disruption,endpointslice,garbagecollector,serviceaccount
 daemon kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0 \
     --controllers $controllers,persistentvolume-binder,pvc-protection,resourcequota
