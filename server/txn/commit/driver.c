@@ -235,10 +235,11 @@ static bool take_votes(struct txn_driver *d, uint32_t first, struct txn_answer *
 
 /* ---- replies ---- */
 
+/* KV_LOADING lasts: it comes from a partition that a restore has replaced, or has yet to fill. */
 bool txn_error_is_transient(enum kv_err err)
 {
     return err == KV_NO_LEADER || err == KV_NOT_LEADER || err == KV_WRONG_SHARD || err == KV_BUSY ||
-           err == KV_UNAVAILABLE || err == KV_TIMEOUT || err == KV_THROTTLED || err == KV_LOADING;
+           err == KV_UNAVAILABLE || err == KV_TIMEOUT || err == KV_THROTTLED;
 }
 
 /* Returns whether a step may still be sent at that time. Only the commit gets more time during a failover. In an

@@ -317,6 +317,12 @@ static void replaced_check(const uint32_t old_ids[SPACES], const struct content 
     for (uint32_t space = 0; space < SPACES; space++) {
         RUN_UNTIL(keyspace_of(space).id != old_ids[space])
         ck_assert_uint_eq(key_read(old_ids[space], 0), UINT32_MAX); /* (4) */
+        uint64_t sent_ns = sim_now_ns(sim); /* A transaction does not wait for the storage to open again. */
+        ask(contact(), "MGET k0 k1 k2 k3 k9");
+        ck_assert(is_refusal());
+        ask(contact(), "MSET k0 1 k1 1 k2 1 k3 1 k9 1");
+        ck_assert(is_refusal());
+        ck_assert_uint_lt(sim_now_ns(sim) - sent_ns, KV_MS(500));
         key_write(old_ids[space], 0, 1);
         ck_assert(is_refusal());
         for (uint32_t key = 0; key < KEYS; key++) {
