@@ -12,6 +12,7 @@
 #include "server/cluster/owners.h"
 #include "server/cluster/ownership.h"
 #include "server/commands/catalog/exec_directory.h"
+#include "server/commands/catalog/restore_record.h"
 #include "server/commands/entry_rules.h"
 #include "server/control/coordinator.h"
 #include "server/control/state.h"
@@ -132,6 +133,8 @@ static bool let_grow(struct kv_keyspace *k, uint32_t replicas, uint32_t usual)
 static bool is_at_home(const struct group *g, const struct kv_keyspace *k, uint32_t present)
 {
     uint32_t voters = voters_of(&g->descriptor);
+    /* A restore's keyspace is full before the balancer could spread it, and then takes the whole load of its name. */
+    if (keyspace_is_hidden(k) && present > voters) return false;
     for (uint32_t i = 0; i < g->descriptor.replica_count; i++) {
         const struct descriptor_replica *r = &g->descriptor.replicas[i];
         const struct nodes_entry *n = nodes_find(g->w, r->node);

@@ -602,6 +602,24 @@ START_TEST(a_swap_of_many_partitions_is_brief_and_the_nodes_stay_ready)
 }
 END_TEST
 
+/* The restored keyspace serves from these nodes until the balancer has moved its replicas, which copies every row. */
+START_TEST(restored_partitions_begin_on_all_nodes)
+{
+    uint32_t sources[SPACES], replicas[6] = {};
+    struct process p;
+    world_begin(3, 5, 10);
+    process_init(&p);
+    ck_assert_int_eq(hidden_load(&p, &world.live, sources), KV_OK);
+    const struct partition *at;
+    for (uint32_t i = 0; (at = map_at(cluster_worker(cluster, 1), i)) != nullptr; i++)
+        for (uint32_t node = 1; at->keyspace == sources[0] && node <= world.nodes; node++)
+            replicas[node] += has_member(map_descriptor(at), node);
+    for (uint32_t node = 1; node <= world.nodes; node++) ck_assert_uint_ge(replicas[node], 4);
+    process_end(&p);
+    world_end();
+}
+END_TEST
+
 /* The first storage of `default` is deleted, and no node founds it again. */
 START_TEST(the_cluster_restarts_after_default_was_replaced)
 {
@@ -798,6 +816,7 @@ int main(void)
     tcase_add_test(c, an_undo_gives_every_key_a_new_version);
     tcase_add_test(c, a_restore_starts_above_one_that_has_overtaken_it);
     tcase_add_test(c, a_swap_of_many_partitions_is_brief_and_the_nodes_stay_ready);
+    tcase_add_test(c, restored_partitions_begin_on_all_nodes);
     tcase_add_loop_test(c, the_cluster_restarts_after_default_was_replaced, 0, 2);
     tcase_add_test(c, before_finalizing_only_empty_keyspaces_are_filled_and_old_swaps_turn_back);
     tcase_add_test(c, doctor_names_a_hidden_keyspace_by_its_restore);
