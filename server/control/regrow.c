@@ -4,6 +4,7 @@
 #include "server/cluster/keyspaces.h"
 #include "server/cluster/net/peer.h"
 #include "server/cluster/nodes.h"
+#include "server/commands/catalog/restore_record.h"
 #include "server/control/jobs.h"
 #include "server/control/state.h"
 #include "server/replica/group/group.h"
@@ -11,10 +12,10 @@
 
 enum { LOOK_MS = 500 };
 
-/* Redis's databases got a target unasked before keyspaces recorded that. */
+/* Redis's databases got a target unasked before keyspaces recorded that, and lose their name in a restore. */
 static bool is_implied(const struct kv_keyspace *k)
 {
-    if (k->is_target_implied) return true;
+    if (k->is_target_implied || keyspace_is_hidden(k)) return true;
     return k->mode != KV_MODE_AP && (kv_slice_eq(k->name, kv_str("default")) || kv_database_number(k->name) != 0);
 }
 

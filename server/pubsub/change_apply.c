@@ -8,9 +8,10 @@
  * longer leads, so a handover neither loses nor repeats a record. One that crashed records nothing on replay; the first
  * entry of the next leader flushes caches instead. */
 
+/* The commands that fill a restore's hidden keyspace change no key that a client can see. */
 static bool is_recorded_here(const struct group *g, uint64_t term)
 {
-    return term == g->lead_term && g->id != KV_PARTITION_SYSTEM;
+    return term == g->lead_term && g->id != KV_PARTITION_SYSTEM && g->descriptor.hold % HOLD_STATES != HOLD_FILLING;
 }
 
 struct exec_events *changes_events(struct group *g, uint64_t term)

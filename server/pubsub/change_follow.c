@@ -45,6 +45,14 @@ static bool is_settled(const struct changes *c, uint32_t node, uint32_t interest
 
 /* ---- records ---- */
 
+/* The node that has recorded the event may not have heard yet that a restore gave the keyspace its number. */
+static void event_deliver(struct worker *w, uint32_t source, struct change_record record)
+{
+    uint32_t keyspace = keyspaces_current_id(w, record.keyspace);
+    if (record.place == KV_DATABASE_NONE) record.place = keyspaces_database(w, keyspace);
+    if (!keyspaces_is_hidden(w, keyspace)) notify_deliver(w, source, &record);
+}
+
 static void deliver(struct worker *w, uint32_t source, const struct change_record *record)
 {
     struct pubsub_change m = {.message = {.keyspace = keyspaces_first_id(w, record->keyspace), .payload = record->data},
@@ -52,7 +60,7 @@ static void deliver(struct worker *w, uint32_t source, const struct change_recor
                               .index = record->index,
                               .is_flush = record->kind == CHANGE_FLUSH};
     switch (record->kind) {
-    case CHANGE_EVENT: notify_deliver(w, source, record); break;
+    case CHANGE_EVENT: event_deliver(w, source, *record); break;
     case CHANGE_KEY:
         pubsub_deliver_to(w, PUBSUB_KEY, record->data, &m);
         pubsub_deliver_by_prefix(w, record->data, &m);

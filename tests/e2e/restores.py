@@ -147,6 +147,23 @@ def an_unfinished_restore_changes_nothing():
     kvctl("backup", "undo", code=4, says="kept none")
 
 
+def hidden_keyspaces_stay_hidden():
+    writer, subscriber = Connection("default"), Connection("default")
+    assert writer("CONFIG SET notify-keyspace-events KA") == writer("SET hot 1") == "+OK"
+    kvctl("backup", "create", ROOT / "hidden", "--keyspace", "default")
+    until("the key is hot", lambda: [writer("INCR hot") for _ in range(200)] and "hot" in kvctl("hot").stdout)
+    subscriber.send("PSUBSCRIBE __keyspace@*")
+    assert [subscriber.line() for _ in range(4)] == ["*3", "psubscribe", "__keyspace@*", ":1"]
+    kvctl("backup", "restore", ROOT / "hidden", "--force")
+    assert "kvd-restore." not in kvctl("hot").stdout
+    assert writer("SET after 1") == "+OK"
+    assert (first := [subscriber.line() for _ in range(5)])[3] == "__keyspace@0__:after", first
+    assert kvctl("saga", "run", "-", text="step only\nput saga 1\n").stdout.split()[-3:] == ["only", "default", "done"]
+    replaced = f"kvd-restore.{records('backup', 'restores')[-1]['restore']}.1"
+    kvctl("put", "after", 2, "--keyspace", replaced, code=2, says="kvctl keyspace list")
+    assert writer("GET after") == "1" and writer('CONFIG SET notify-keyspace-events ""') == "+OK"
+
+
 def users_come_back_by_the_advised_command():
     large = Connection("large")  # Its many keys were only needed to pause a restore.
     assert large("FLUSHDB") == large("SET one 1") == "+OK"
@@ -231,7 +248,7 @@ def an_idle_handle_scans_the_restored_keys():
 
 
 for check in (a_restore_is_undone_and_redone, an_unfinished_restore_changes_nothing, clients_follow_the_name,
-              an_idle_handle_scans_the_restored_keys,
+              an_idle_handle_scans_the_restored_keys, hidden_keyspaces_stay_hidden,
               users_come_back_by_the_advised_command, an_undo_takes_back_only_what_the_restore_changed):
     check()
     print("ok:", check.__name__.replace("_", " "))

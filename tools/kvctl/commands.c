@@ -3,6 +3,7 @@
 
 #include "client/base/text.h"
 #include "client/base/version.h"
+#include "server/commands/catalog/restore_record.h"
 #include "tools/kvctl/data/feed.h"
 #include "tools/kvctl/keyspace/quarantine.h"
 #include "tools/kvctl/kvctl.h"
@@ -265,7 +266,8 @@ bool command_globals(struct kvctl *k, const struct args *a)
     const char *keyspace = args_get(a, "keyspace");
     const char *timeout = args_get(a, "timeout"), *format = args_get(a, "output"), *level = args_get(a, "level");
     if (keyspace != NULL) {
-        if (!kv_name_is_valid(kv_str(keyspace))) {
+        /* A node would take the id of replaced storage for the keyspace that has its name now. */
+        if (!kv_name_is_valid(kv_str(keyspace)) || hidden_name_restore(kv_str(keyspace)) != 0) {
             kvctl_say(k, "--keyspace %s: not a name; next: kvctl keyspace list", keyspace);
             return false;
         }

@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "server/commands/catalog/restore_record.h"
 #include "tools/kvctl/data/quorum.h"
 #include "tools/kvctl/kvctl.h"
 #include "tools/kvctl/repl_complete.h"
@@ -83,7 +84,8 @@ int use_run(struct kvctl *k, const struct args *a, const char *const *words, uin
     struct kv_result r;
     if (k->multi == NULL)
         return kvctl_usage(k, "is for the prompt; next: add --keyspace %.100s to a command", words[0]);
-    if (!kv_name_is_valid(name)) return kvctl_usage(k, "%.100s: not a name; next: keyspace list", words[0]);
+    if (!kv_name_is_valid(name) || hidden_name_restore(name) != 0)
+        return kvctl_usage(k, "%.100s: not a name; next: keyspace list", words[0]);
     bool is_default = strcmp(words[0], "default") == 0;
     int code = kvctl_open(k);
     if (code != EXIT_OK) return code;

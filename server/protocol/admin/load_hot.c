@@ -37,7 +37,7 @@ static int heat_order(const void *a, const void *b)
 static void keys_append(const struct worker *w, struct hot_query q, struct hot_partition p, struct kv_buf *keys)
 {
     const struct kv_keyspace *k = keyspaces_find(w, p.keyspace);
-    if (k == nullptr || (q.keyspace != UINT32_MAX && p.keyspace != q.keyspace)) return;
+    if (k == nullptr || keyspaces_is_hidden(w, k->id) || (q.keyspace != UINT32_MAX && p.keyspace != q.keyspace)) return;
     for (const struct sketch_counter *c = p.sketch->counters; c < p.sketch->counters + p.sketch->count; c++) {
         if (!c->is_repeated) continue;
         struct hot_key key = {.partition = p,

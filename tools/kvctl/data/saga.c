@@ -93,13 +93,23 @@ static void list_line(struct output_table *t, const struct kv_job *j)
     escaped_cell(t, j->note.size > 0 ? j->note : j->reason);
 }
 
+/* A step has the first id of its keyspace's name, which a restore may have passed on to other storage. */
+static void step_keyspace(const struct kvctl *k, const struct kv_saga_step *step, char out[KV_NAME_BYTES_MAX + 1])
+{
+    const struct kv_map_info *map = kv_client_map(kv_client_of(k->kv));
+    uint32_t id = step->keyspace;
+    for (const struct kv_keyspace *each = map->keyspaces; each < map->keyspaces + map->keyspace_count; each++)
+        if (each->based_on == 0 && kv_keyspace_first_id(each) == step->keyspace) id = each->id;
+    nodes_keyspace(map, id, out);
+}
+
 static void put_steps(const struct kvctl *k, const struct kv_job *j, const struct kv_saga *saga, struct kv_buf *out)
 {
     struct output_table t;
     table_begin(&t, (const char *const[]){"STEP", "KEYSPACE", "STATE"}, "...");
     for (uint32_t i = 0; i < saga->step_count; i++) {
         char keyspace[KV_NAME_BYTES_MAX + 1];
-        nodes_keyspace(kv_client_map(kv_client_of(k->kv)), saga->steps[i].keyspace, keyspace);
+        step_keyspace(k, &saga->steps[i], keyspace);
         escaped_cell(&t, saga->steps[i].name);
         output_table_cell(&t, "%s", keyspace);
         output_table_cell(&t, "%s", step_state(j, i));
@@ -112,7 +122,7 @@ static void json_steps(const struct kvctl *k, const struct kv_job *j, const stru
     kv_json_array(json, "steps");
     for (uint32_t i = 0; i < saga->step_count; i++) {
         char keyspace[KV_NAME_BYTES_MAX + 1];
-        nodes_keyspace(kv_client_map(kv_client_of(k->kv)), saga->steps[i].keyspace, keyspace);
+        step_keyspace(k, &saga->steps[i], keyspace);
         kv_json_object(json, NULL);
         kv_json_bytes(json, "name", saga->steps[i].name);
         kv_json_str(json, "keyspace", keyspace);

@@ -52,6 +52,11 @@ static void check_lags(const struct examination *e, const struct archive_lags *l
         const struct kv_keyspace *k = keyspaces_find(e->w, lag->keyspace);
         if (k == NULL || !is_old(e, lag->complete_ms)) continue;
         struct finding f = finding_of(FINDING_ARCHIVE_BEHIND, "keyspace", k->id);
+        if (keyspaces_is_hidden(e->w, k->id)) {
+            finding_append(f.text, "the hidden keys of a restore are unavailable, and hold the archive up");
+            finding_report(e, &f, "Bring their partitions back, or forget that restore", "kvctl backup restores");
+            continue;
+        }
         if (lag->complete_ms == 0)
             finding_append(f.text, "keyspace %.*s is not archived, because it was unavailable for the base",
                            (int)k->name.size, (const char *)k->name.data);

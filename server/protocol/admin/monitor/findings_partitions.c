@@ -240,7 +240,9 @@ static void tally_name(struct tally *t, const struct worker *w, uint32_t keyspac
     const char *comma = t->keyspaces++ > 0 ? ", " : "";
     t->last_keyspace = keyspace;
     t->last_restore = restore;
-    if (t->keyspaces <= KEYSPACES_NAMED && restore != 0)
+    if (t->keyspaces <= KEYSPACES_NAMED && restore == RESTORE_OF_STANDBY)
+        finding_append(t->names, "%skeys of the primary's restores", comma);
+    else if (t->keyspaces <= KEYSPACES_NAMED && restore != 0)
         finding_append(t->names, "%skeys of restore %u", comma, restore);
     else if (t->keyspaces <= KEYSPACES_NAMED)
         finding_append(t->names, "%s%.*s", comma, (int)name.size, (const char *)name.data);
@@ -308,6 +310,9 @@ static bool offer_loss(const struct examination *e, const struct tally *t, struc
                             "If no such directory is left, restore the keyspace from a backup. Only if there is none, "
                             "give up the rows that are missing",
                             "kvctl partition give-up%s", t->copyless_ids);
+    } else if (t->gone != nullptr && hidden_name_restore(t->gone->name) == RESTORE_OF_STANDBY) {
+        finding_offer_risky(f, "Only if they are lost for good, give up the keys that a restore keeps, at the primary",
+                            "kvctl backup forget ID");
     } else if (keyspace_is_hidden(t->gone)) {
         finding_offer_risky(f, "Only if they are lost for good, give up the keys that the restore keeps",
                             "kvctl backup forget %u", hidden_name_restore(t->gone->name));

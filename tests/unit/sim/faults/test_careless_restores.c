@@ -737,6 +737,38 @@ START_TEST(doctor_names_a_hidden_keyspace_by_its_restore)
 }
 END_TEST
 
+/* A standby mirrors the hidden keyspaces of its primary, and has no record of their restores. */
+START_TEST(doctor_names_no_restore_for_the_hidden_keyspace_of_a_standby)
+{
+    char name[KV_NAME_BYTES_MAX + 1];
+    start((struct cluster_options){.nodes = 3, .replicas = 3, .partitions = 1});
+    define_keyspace(
+        KV_OP_KSCREATE,
+        &(struct kv_keyspace){.name = hidden_name(RESTORE_OF_STANDBY, 7, name), .partitions = 1, .replicas = 3});
+    cluster_crash(cluster, 3, SIM_KILL);
+    run_ms(15000);
+    const char *findings = ask(1, "KVDOCTOR");
+    ck_assert_msg(strstr(findings, "4294967295") == nullptr && strstr(findings, "the primary's restores") != nullptr,
+                  "%s", findings);
+    finish();
+}
+END_TEST
+
+/* A `default` that was restored into a small cluster wants more replicas once there are nodes, and so does its storage
+ * after it has lost that name. */
+START_TEST(doctor_asks_no_more_nodes_for_a_hidden_keyspace)
+{
+    struct kv_keyspace k = {.partitions = 1, .replicas = 1, .target.replicas = 3};
+    char name[KV_NAME_BYTES_MAX + 1];
+    start((struct cluster_options){.nodes = 1, .replicas = 1, .partitions = 1});
+    k.name = hidden_name(RESTORE_OF_STANDBY, 7, name);
+    define_keyspace(KV_OP_KSCREATE, &k);
+    run_ms(15000);
+    ck_assert_msg(strstr(ask(1, "KVDOCTOR"), "under_replicated") == nullptr, "%s", last.text.data);
+    finish();
+}
+END_TEST
+
 /* Finds a partition of `default` that has two voters on nodes which partition 0 can spare. */
 static const struct descriptor *partition_to_lose(uint32_t lost[2])
 {
@@ -820,6 +852,8 @@ int main(void)
     tcase_add_loop_test(c, the_cluster_restarts_after_default_was_replaced, 0, 2);
     tcase_add_test(c, before_finalizing_only_empty_keyspaces_are_filled_and_old_swaps_turn_back);
     tcase_add_test(c, doctor_names_a_hidden_keyspace_by_its_restore);
+    tcase_add_test(c, doctor_names_no_restore_for_the_hidden_keyspace_of_a_standby);
+    tcase_add_test(c, doctor_asks_no_more_nodes_for_a_hidden_keyspace);
     suite_add_tcase(suite, c);
     return unit_finish(suite);
 }
