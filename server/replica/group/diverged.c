@@ -159,7 +159,7 @@ static void begin(struct diverged *d, const struct group *g)
     if (d->state == DIVERGED_SAVING || env_now_ns(w->env) < d->retry_ns || w->stopping || w->poisoned) return;
     d->state = DIVERGED_SAVING;
     d->last = last_index(g);
-    d->last_term = d->last > g->applied ? log_term(store_log(w->store), g->id, d->last) : g->applied_term;
+    d->last_term = log_term(store_log(w->store), g->id, d->last);
     d->checkpoint = (struct store_wait){.done = checkpointed};
     store_checkpoint(w->store, &d->checkpoint);
     worker_turn(w);
