@@ -116,6 +116,7 @@ upgrade 1
 until_ok 60 doctor_finds kvctl mixed_versions 'kvctl node restart' || die "doctor says: $(kvctl doctor)"
 kvctl upgrade finalize 2>"$T/err" && die "a cluster with old nodes is finalized"
 grep -q 'node [23]' "$T/err" || die "the old node is not named: $(cat "$T/err")"
+kvctl partition give-up 1 2>&1 | grep -q 'node [23] runs an older kvd' || die "give-up overlooks the old nodes"
 expect "CLIENT KILL reaches the old nodes" 0 "$(redis-cli -p "$P" CLIENT KILL USER reader)"
 fill one
 stays_equal 1

@@ -1,5 +1,7 @@
 #include "client/base/text.h"
+#include "client/base/version.h"
 #include "tools/kvctl/keyspace/zones.h"
+#include "tools/kvctl/nodes.h"
 #include "tools/recovery/archive/fetch.h"
 #include "tools/recovery/commands/archive.h"
 #include "tools/recovery/restore/fill.h"
@@ -13,6 +15,27 @@ struct found {
     uint32_t id, keyspace;
     struct kv_key from, to;
 };
+
+/* A successor that a node of 0.5.0 leads denies the votes of the lost partition, and the survivors then abort
+ * transactions that were acknowledged. */
+static int upgraded_nodes_require(struct kvctl *k)
+{
+    uint32_t count = 0;
+    int code = EXIT_OK;
+    struct node *nodes = nodes_read_status(k, &count, &code);
+    if (nodes == nullptr) return code;
+    code = EXIT_OK;
+    for (const struct node *n = nodes; n < nodes + count && code == EXIT_OK; n++) {
+        if (n->json == nullptr || nodes_number(n->json, "feature_supported") > KV_FEATURE_LEVEL_OLDEST) continue;
+        kvctl_say(k,
+                  "nothing is given up: node %u runs an older kvd, which could erase writes in the other partitions; "
+                  "next: upgrade the running nodes",
+                  n->id);
+        code = EXIT_CONDITION;
+    }
+    nodes_free(nodes, count);
+    return code;
+}
 
 static bool partition_find(const struct session *s, uint32_t id, struct found *out, bool *is_led)
 {
@@ -70,6 +93,8 @@ int give_up_begin(struct kvctl *k, struct given_up *g)
     session_init(&s, k, nullptr);
     enum kv_err err = archive_map_refresh(&s.link);
     bool is_known = err == KV_OK && partition_find(&s, g->id, &d, &is_led);
+    int code = err == KV_OK && !archive_swaps_names(&s.link) ? upgraded_nodes_require(k) : EXIT_OK;
+    if (code != EXIT_OK) return code;
     if (err == KV_OK) err = successor_make(&s, g->id, &d);
     if (err == KV_OK) err = standby_request_base(&s.link, &g->is_standby);
     else if (err == KV_CONDITION && g->opens_empty && is_known && is_led) err = KV_OK; /* It may be a successor. */
