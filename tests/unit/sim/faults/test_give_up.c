@@ -208,6 +208,40 @@ START_TEST(a_client_sends_no_step_while_nothing_is_lost)
 }
 END_TEST
 
+/* An administrator may send steps while a successor waits, and nothing that a client sends may stop a node. */
+START_TEST(a_senseless_step_stops_no_node)
+{
+    static const enum kv_op ops[] = {KV_OP_TXCOMMIT, KV_OP_TXRESOLVE, KV_OP_TXFORGET, KV_OP_TXABORT};
+    static const char *const names[] = {"k", "kA", "z", "a", ""};
+    uint64_t random = 1;
+    world_begin();
+    cluster_crash(cluster, world.holders[0], SIM_POWER);
+    give_up(0);
+    for (uint32_t i = 0; i < (uint32_t)unit_sized(200, 2000); i++) {
+        struct kv_key keys[4];
+        for (uint32_t n = 0; n < 4; n++) {
+            uint32_t keyspace = world.keyspace.id - (n > 0 && kv_random_next(&random) % 16 == 0);
+            const char *name = names[kv_random_next(&random) % (n == 0 ? 3 : 5)]; /* A survivor gets the step. */
+            ck_assert_int_eq(kv_key_range(keyspace, kv_str(name), &keys[n]), KV_OK);
+        }
+        uint64_t bits = kv_random_next(&random);
+        struct archive_call c = {.op = ops[i % 4], .args = {kv_key_slice(&keys[0])}, .arg_count = 2};
+        struct txn_step step = {.id.nonce = {bits % 3}, .flags = (uint32_t)(bits >> 8 & bits >> 36 & 0xfffff)};
+        if ((bits & 4) != 0) step.id.grant = TXN_PENDING;
+        if ((bits & 8) != 0) step.primary = kv_key_slice(&keys[1]);
+        txn_step_put(&c.own, &step);
+        for (uint32_t n = bits >> 4 & 1; n < (bits >> 5 & 3); n++)
+            txn_item_put(&c.own, &(struct txn_item){.key = kv_key_slice(&keys[n]), .grant = step.id.grant});
+        c.args[1] = kv_buf_slice(&c.own);
+        (void)archive_call_run(&world.link, &c);
+        archive_call_free(&c);
+    }
+    ask_txn(world.home, "INCR kA;INCR z");
+    ck_assert_int_eq(last.err, KV_OK);
+    world_end();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("give-up");
@@ -215,6 +249,7 @@ int main(void)
     tcase_set_timeout(c, 120);
     tcase_add_loop_test(c, survivors_keep_what_was_acknowledged, 0, 12);
     tcase_add_test(c, a_client_sends_no_step_while_nothing_is_lost);
+    tcase_add_test(c, a_senseless_step_stops_no_node);
     suite_add_tcase(suite, c);
     return unit_finish(suite);
 }
