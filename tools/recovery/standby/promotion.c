@@ -38,6 +38,11 @@ static const char *plain_refusal(enum primary_state state)
     return nullptr;
 }
 
+static bool may_write(enum primary_state state)
+{
+    return state == PRIMARY_RUNS || state == PRIMARY_YIELDS;
+}
+
 /* Asks the primary before anything is changed. Only a forced promotion that can fence it goes on while it runs. Once
  * the archive is marked, the promotion goes on in any case. */
 static enum kv_err primary_check(struct standby *s, struct promotion *p)
@@ -48,10 +53,12 @@ static enum kv_err primary_check(struct standby *s, struct promotion *p)
     enum kv_err err = pairing_open(l, &p->pairing);
     if (err == KV_OK && timeline != 0) err = pairing_refresh(l, &p->pairing, timeline);
     if (err == KV_OK && !MUTANT(standby_asks_nobody)) err = pairing_ask(l, &p->pairing, &p->primary);
+    /* A primary that still yields after the mark cannot resume. Its archiver demotes it, as a switchover needs. */
+    if (is_marked && p->primary == PRIMARY_YIELDS) p->primary = PRIMARY_STOPPED;
     if (err != KV_OK || is_marked) return err;
     if (p->kind != PROMOTION_FORCED && plain_refusal(p->primary) != nullptr)
         return archive_fail(l, KV_CONDITION, "nothing is promoted: %s", plain_refusal(p->primary));
-    if (p->primary != PRIMARY_RUNS) return KV_OK;
+    if (!may_write(p->primary)) return KV_OK;
     if (timeline != 0) err = pairing_enroll(l, &p->pairing, timeline, true);
     if (err != KV_OK || pairing_is_accepted(&p->pairing)) return err;
     return archive_fail(l, KV_CONDITION,
@@ -60,11 +67,10 @@ static enum kv_err primary_check(struct standby *s, struct promotion *p)
                         "command write to the archive");
 }
 
-/* A primary that yields cannot resume once the archive is marked, and its archiver then finds out why. */
+/* A primary that yielded when it was asked may have resumed since. */
 static enum kv_err primary_fence(struct standby *s, struct promotion *p)
 {
-    if (p->primary == PRIMARY_YIELDS && p->timeline != 0) p->primary = PRIMARY_STOPPED;
-    if (p->primary != PRIMARY_RUNS && p->primary != PRIMARY_YIELDS) return KV_OK;
+    if (!may_write(p->primary)) return KV_OK;
     enum kv_err err = pairing_fence(s->replay.link, &p->pairing, &p->primary);
     p->has_fenced = p->primary == PRIMARY_STOPPED;
     return err;

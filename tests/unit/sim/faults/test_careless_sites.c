@@ -896,6 +896,31 @@ START_TEST(a_withdrawn_offer_cannot_be_accepted)
 }
 END_TEST
 
+/* The operator abandons a switchover, and promotes by force. The primary yields when it is asked, but has resumed by
+ * the time that the promotion marks the archive. */
+START_TEST(a_forced_promotion_fences_a_primary_that_yields)
+{
+    struct site *old = world.sites, *next = other(old);
+    struct process stalled = {};
+    world_begin(1);
+    process_start(&world.command, next, promotion_main);
+    world.command.promotion.kind = PROMOTION_SWITCHOVER;
+    WORLD_UNTIL(role_of(old).state == ROLE_YIELDING)
+    world.command.is_killed = true;
+    WORLD_UNTIL(!world.command.is_running)
+    process_start(&stalled, next, promotion_main);
+    stalled.promotion.kind = PROMOTION_FORCED;
+    WORLD_UNTIL((process_turn(&stalled), stalled.promotion.primary == PRIMARY_YIELDS))
+    WORLD_UNTIL(role_of(old).state == ROLE_PRIMARY)
+    archiver_stop(old);
+    WORLD_UNTIL((process_turn(&stalled), !stalled.is_running))
+    ck_assert_msg(stalled.err == KV_OK, "%s", stalled.link.why);
+    ck_assert_int_eq(role_of(old).state, ROLE_FENCED);
+    free(stalled.stack);
+    world_end();
+}
+END_TEST
+
 /* A full archive stops growing although the primary runs, out of reach. */
 START_TEST(a_full_archive_gives_no_second_primary)
 {
@@ -1175,6 +1200,7 @@ int main(void)
     tcase_add_test(c, a_follower_refuses_an_archived_cluster);
     tcase_add_test(c, a_reader_of_the_archive_cannot_fence);
     tcase_add_test(c, a_withdrawn_offer_cannot_be_accepted);
+    tcase_add_test(c, a_forced_promotion_fences_a_primary_that_yields);
     tcase_add_test(c, a_full_archive_gives_no_second_primary);
     tcase_add_test(c, a_repeated_promotion_fences_the_old_primary);
     tcase_add_test(c, a_restarted_archiver_answers_a_switchover);
