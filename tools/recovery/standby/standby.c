@@ -156,6 +156,23 @@ static bool is_half_promoted(const struct standby *s)
            head->sequence > role->anchor.sequence;
 }
 
+/* A cluster that gives up its keys also gives up those that its restores have replaced. Otherwise an undo after the
+ * next promotion would put them in place of the primary's. */
+static enum kv_err restores_forget(struct archive_link *l)
+{
+    struct kv_arena arena = {};
+    struct restore_list list = {};
+    struct restore_record reply;
+    enum kv_err err = restores_read(l, &arena, &list);
+    for (uint32_t i = 0; err == KV_OK && i < list.count; i++) {
+        if (list.records[i].phase != RESTORE_ENDED) continue;
+        err = restore_call(l, "FORGET", &(struct restore_record){.id = list.records[i].id}, &arena, &reply);
+        if (err == KV_NOT_FOUND) err = KV_OK;
+    }
+    kv_arena_free(&arena);
+    return err;
+}
+
 /* Refuses a cluster that looks like a production cluster, even if its keys are to be replaced. */
 static enum kv_err newcomer_admit(struct archive_link *l)
 {
@@ -219,6 +236,7 @@ static enum kv_err reload_begin(struct standby *s)
     bool has_own_keys = is_new && role->state != ROLE_DEMOTED;
     enum kv_err err = has_own_keys ? newcomer_admit(l) : pairing_renew(s, true);
     if (err == KV_OK && has_own_keys && !s->replaces) err = s->ops->require_empty(s);
+    if (err == KV_OK && has_own_keys) err = restores_forget(l);
     if (err != KV_OK) return err;
     for (struct role_pair *p = role->pairs; p < role->pairs + role->pair_count; p++) {
         bool has_rows = p->is_stale || (role->is_whole && !p->is_hidden && !p->is_staged);
@@ -545,6 +563,7 @@ enum kv_err standby_demote(struct archive_link *l)
         role->is_replacing = !has_own_keys;
         err = role_write(l, &row, kv_str(""));
     }
+    if (err == KV_OK) err = restores_forget(l);
     role_close(&row);
     archive_chunk_forget(&head);
     return err;

@@ -921,6 +921,41 @@ START_TEST(a_forced_promotion_fences_a_primary_that_yields)
 }
 END_TEST
 
+static void empty_restore_main(struct process *p)
+{
+    struct staging s = {.link = &p->link};
+    ck_assert_int_eq(staging_begin(&s, &(struct restore_part){.name = kv_str("default")}, 1, 0), KV_OK);
+    ck_assert(staging_commit(&s) == KV_OK && staging_await(&s) == KV_OK);
+    staging_close(&s);
+}
+
+static void first_restore_find_main(struct process *p)
+{
+    struct kv_arena arena = {};
+    struct restore_list list;
+    ck_assert_int_eq(restores_read(&p->link, &arena, &list), KV_OK);
+    p->err = restore_list_find(&list, 1) != nullptr ? KV_OK : KV_NOT_FOUND;
+    kv_arena_free(&arena);
+}
+
+/* Its undo would replace the keys of production by those of the drill, after the next switchover. */
+START_TEST(a_restore_of_a_drill_ends_with_it)
+{
+    struct site *s = world.sites + 1;
+    world_begin(1);
+    ck_assert_int_eq(promote(s, PROMOTION_DRILL, 0), KV_OK);
+    process_start(&world.command, s, empty_restore_main);
+    WORLD_UNTIL(!world.command.is_running)
+    for (uint32_t has_ended = 0; has_ended < 2; has_ended++) {
+        if (has_ended) ck_assert_int_eq(demote(s), KV_OK);
+        process_start(&world.command, s, first_restore_find_main);
+        WORLD_UNTIL(!world.command.is_running)
+        ck_assert_int_eq(world.command.err, has_ended ? KV_NOT_FOUND : KV_OK);
+    }
+    world_end();
+}
+END_TEST
+
 /* A full archive stops growing although the primary runs, out of reach. */
 START_TEST(a_full_archive_gives_no_second_primary)
 {
@@ -1201,6 +1236,7 @@ int main(void)
     tcase_add_test(c, a_reader_of_the_archive_cannot_fence);
     tcase_add_test(c, a_withdrawn_offer_cannot_be_accepted);
     tcase_add_test(c, a_forced_promotion_fences_a_primary_that_yields);
+    tcase_add_test(c, a_restore_of_a_drill_ends_with_it);
     tcase_add_test(c, a_full_archive_gives_no_second_primary);
     tcase_add_test(c, a_repeated_promotion_fences_the_old_primary);
     tcase_add_test(c, a_restarted_archiver_answers_a_switchover);
