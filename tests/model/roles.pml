@@ -4,7 +4,8 @@
  * A site's data is a set of writes, and its role is one atomic row. Only the newest chunk is modelled. A process reads
  * in one step and writes in a later one, and may be killed between any two. A supervisor runs an archiver and a
  * follower at each site for good, and the second site's follower has --force. Site 0 also has a spare archiver. The
- * operator switches over, promotes by force and demotes, at either site and at any time.
+ * operator switches over, promotes by force and demotes, at either site and at any time. A forced promotion may reach
+ * the other site, and then fences it (tools/recovery/standby/pairing.h).
  *
  * Each -DFAULT_* plants a bug, which one of the assertions must find. */
 #define CHUNKS 4
@@ -24,7 +25,8 @@ byte offer;               /* the offered chunk; 0: none */
 
 byte writes, commands;
 byte kept;      /* the acknowledged writes that nobody has given up by name */
-bit was_forced; /* Two sites may then take writes for a while. */
+bit was_forced; /* The primary may then lack acknowledged writes. */
+bit was_apart;  /* A forced promotion has not reached the other site, so both may take writes for a while. */
 
 inline role_set(s, state) {
     role[s] = state;
@@ -33,7 +35,7 @@ inline role_set(s, state) {
 
 inline check() {
     assert((kept & ~(data[0] | data[1])) == 0);
-    assert(was_forced || role[0] != PRIMARY || role[1] != PRIMARY);
+    assert(was_apart || role[0] != PRIMARY || role[1] != PRIMARY);
     assert(was_forced || role[0] != PRIMARY || (kept & ~data[0]) == 0);
     assert(was_forced || role[1] != PRIMARY || (kept & ~data[1]) == 0)
 }
@@ -120,9 +122,23 @@ inline timeline_begin(is_switchover) {
     owner = s; by_switchover = is_switchover; own_timeline[s] = timeline
 }
 
+#define MAY_WRITE(s) (role[s] == PRIMARY || role[s] == YIELDING)
+#ifdef FAULT_spares_yielding_primary
+#define NEEDS_FENCE(s) (role[s] == PRIMARY)
+#else
+#define NEEDS_FENCE(s) MAY_WRITE(s)
+#endif
+
+#ifdef FAULT_overtakes_promotion
+#define IS_TAKING_OVER(s) false
+#else
+#define IS_TAKING_OVER(s) (role[s] == FOLLOWING && owner == s && own_timeline[s] == timeline)
+#endif
+
 /* The timeline and the decision are two steps. A command that is killed between them is given again. */
 proctype operator(bit s) {
     byte known;
+    bit has_asked, must_fence, rival = 1 - s;
     do
     :: d_step { role[s] == FOLLOWING && owner != s && offer == head && data[s] == head_data -> known = offer }
     :: d_step {
@@ -138,10 +154,20 @@ proctype operator(bit s) {
         known = 0
     }
     :: d_step {
-        commands < COMMANDS && role[s] == FOLLOWING && owner != s && head < CHUNKS ->
-        commands++; was_forced = 1; data[s] = head_data; timeline_begin(0)
+        commands < COMMANDS && role[s] == FOLLOWING && owner != s && !has_asked && !IS_TAKING_OVER(rival) ->
+        commands++; has_asked = 1; must_fence = NEEDS_FENCE(rival)
     }
-    :: d_step { role[s] == FOLLOWING && IS_OWN -> role_set(s, PRIMARY); was_promoted[s] = 1; check() }
+    :: d_step { must_fence -> must_fence = 0; was_apart = 1 }
+    :: d_step {
+        has_asked && role[s] == FOLLOWING && owner != s && head < CHUNKS ->
+        has_asked = 0; was_forced = 1; data[s] = head_data; timeline_begin(0)
+    }
+    :: d_step {
+        must_fence && !has_asked ->
+        must_fence = 0;
+        if :: MAY_WRITE(rival) -> role_set(rival, FENCED) :: else fi
+    }
+    :: d_step { role[s] == FOLLOWING && IS_OWN && !must_fence -> role_set(s, PRIMARY); was_promoted[s] = 1; check() }
     :: d_step { /* A demotion gives up the writes that only this site has. */
         commands < COMMANDS && owner != s && (role[s] == FENCED || role[s] == PRIMARY) ->
         commands++; kept = kept & data[1 - s]; role_set(s, DEMOTED)

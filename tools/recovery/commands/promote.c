@@ -13,6 +13,7 @@ static const char *unfenced_text(enum primary_state state)
     case PRIMARY_REFUSES_KEY: return "its nodes answer, but do not accept this cluster's key";
     case PRIMARY_NO_MAJORITY: return "its nodes answer, but its catalog has no majority";
     case PRIMARY_RUNS:
+    case PRIMARY_BEGINS:
     case PRIMARY_YIELDS: return "it has not confirmed that it is read-only";
     case PRIMARY_UNASKED:
     case PRIMARY_STOPPED: break;

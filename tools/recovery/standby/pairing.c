@@ -258,6 +258,7 @@ static enum kv_err state_read(struct archive_link *far, struct role_row *row, en
     if (err != KV_OK) return err;
     *state = role_is_read_only(&row->role) ? PRIMARY_STOPPED : PRIMARY_RUNS;
     if (row->role.state == ROLE_YIELDING) *state = PRIMARY_YIELDS;
+    if (role_is_of_replay(&row->role) && row->role.is_taking_over) *state = PRIMARY_BEGINS;
     return KV_OK;
 }
 
@@ -267,11 +268,12 @@ static enum kv_err fence(struct archive_link *far, const uint8_t id[ARCHIVE_ID_B
     enum kv_err err = KV_CONDITION;
     for (uint32_t tries = 0; err == KV_CONDITION && tries < FENCE_TRIES_MAX; tries++) {
         err = state_read(far, &row, state);
-        if (err != KV_OK || *state == PRIMARY_STOPPED) break;
+        if (err != KV_OK || *state == PRIMARY_STOPPED || *state == PRIMARY_BEGINS) break;
         role_supersede(&row.role, id, ROLE_FENCED);
         err = role_write(far, &row, kv_str(""));
     }
     role_close(&row);
+    if (*state == PRIMARY_BEGINS) return err;
     if (err == KV_OK) *state = PRIMARY_STOPPED;
     return err == KV_OK ? handover_await_partitions(far, false) : err;
 }

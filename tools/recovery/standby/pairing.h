@@ -48,6 +48,7 @@ enum primary_state : uint8_t {
     PRIMARY_NO_MAJORITY, /* Its nodes answer, but its partition 0 does not. */
     PRIMARY_RUNS,
     PRIMARY_YIELDS,  /* It has stopped its writes for a switchover, and may resume them. */
+    PRIMARY_BEGINS,  /* Its own promotion has begun, and may finish at any time. */
     PRIMARY_STOPPED, /* It is fenced, demoted or a standby. */
 };
 /* These two set *state, and fail only for a cause on this side. */

@@ -25,6 +25,7 @@ static const char *plain_refusal(enum primary_state state)
     case PRIMARY_YIELDS:
         return "the primary still runs; next: see that its archiver runs, and then kvctl backup switchover, which "
                "loses no write. Add --drill to try the standby out, or --force to stop the primary's writes";
+    case PRIMARY_BEGINS: return "the other site is being promoted; next: finish that there, or stop its nodes";
     case PRIMARY_NO_MAJORITY:
         return "the primary's nodes answer, and may take writes although its catalog has no majority; next: stop them, "
                "or add --force";
@@ -56,7 +57,7 @@ static enum kv_err primary_check(struct standby *s, struct promotion *p)
     /* A primary that still yields after the mark cannot resume. Its archiver demotes it, as a switchover needs. */
     if (is_marked && p->primary == PRIMARY_YIELDS) p->primary = PRIMARY_STOPPED;
     if (err != KV_OK || is_marked) return err;
-    if (p->kind != PROMOTION_FORCED && plain_refusal(p->primary) != nullptr)
+    if ((p->kind != PROMOTION_FORCED || p->primary == PRIMARY_BEGINS) && plain_refusal(p->primary) != nullptr)
         return archive_fail(l, KV_CONDITION, "nothing is promoted: %s", plain_refusal(p->primary));
     if (!may_write(p->primary)) return KV_OK;
     if (timeline != 0) err = pairing_enroll(l, &p->pairing, timeline, true);
@@ -245,10 +246,26 @@ static enum kv_err switch_over(struct standby *s, struct promotion *p)
 
 /* ---- the decision, and after ---- */
 
+#define UNDECIDED_TEXT "the cluster does not take writes yet"
+
 static enum kv_err complete(struct standby *s)
 {
     enum kv_err err = s->ops->complete(s);
     return err == KV_OK ? mirror_settings(s) : err;
+}
+
+/* A site that is being promoted has not published its addresses, so a forced promotion elsewhere may be unable to ask
+ * it. It therefore looks at the archive once more before it takes writes. An archive that fails to answer is no news. */
+static enum kv_err timeline_confirm(struct standby *s, const struct promotion *p)
+{
+    struct archive_link *l = s->replay.link;
+    struct archive_chunk head = {};
+    enum kv_err err = p->timeline != 0 ? archive_chunk_read_newest(l, &head) : KV_OK;
+    bool is_superseded = err == KV_OK && head.state.timeline > p->timeline;
+    archive_chunk_forget(&head);
+    if (!is_superseded) return err == KV_CLOSED ? err : KV_OK;
+    return archive_fail(l, KV_CONDITION,
+                        "another cluster was promoted meanwhile; next: kvctl backup demote, to make this its standby");
 }
 
 static enum kv_err decide(struct standby *s, const struct promotion *p)
@@ -262,12 +279,14 @@ static enum kv_err decide(struct standby *s, const struct promotion *p)
     if (err == KV_OK) err = mirror_names(s);
     if (err == KV_OK) err = mirror_drop_hidden(s);
     if (err == KV_OK) err = complete(s);
-    if (err != KV_OK) return err;
+    if (err != KV_OK) return archive_explain(l, err, UNDECIDED_TEXT, "; next: run this again");
+    if ((err = timeline_confirm(s, p)) != KV_OK) return archive_explain(l, err, UNDECIDED_TEXT, "");
     role->state = ROLE_RELEASING;
     role->is_drill = p->kind == PROMOTION_DRILL;
     role->was_promoted = true;
     role->wants_archiver = !role->is_drill;
-    return role_write(l, &s->row, kv_str(""));
+    err = role_write(l, &s->row, kv_str(""));
+    return err == KV_OK ? KV_OK : archive_explain(l, err, UNDECIDED_TEXT, "; next: run this again");
 }
 
 /* The role keeps the keyspaces that are still held. One that is behind has staged changes left, and is never among the
@@ -390,8 +409,7 @@ static enum kv_err standby_promote(struct standby *s, struct promotion *p)
         if (err == KV_OK && role->state == ROLE_FOLLOWING && p->kind != PROMOTION_DRILL) err = catch_up(s, p);
         if (err == KV_OK) err = moment_require(s, p);
     }
-    if (err == KV_OK && (err = decide(s, p)) != KV_OK)
-        return archive_explain(l, err, "the cluster does not take writes yet", "; next: run this again");
+    if (err == KV_OK) err = decide(s, p);
     return err == KV_OK ? finish(s, p) : err;
 }
 

@@ -956,6 +956,26 @@ START_TEST(a_restore_of_a_drill_ends_with_it)
 }
 END_TEST
 
+/* A switchover has taken the archive, and stalls. The operator gives up on it, and promotes the old site by force. */
+START_TEST(a_promotion_that_was_overtaken_takes_no_writes)
+{
+    struct site *old = world.sites, *next = other(old);
+    struct process stalled = {};
+    world_begin(1);
+    process_start(&stalled, next, promotion_main);
+    stalled.promotion.kind = PROMOTION_SWITCHOVER;
+    WORLD_UNTIL((process_turn(&stalled), stalled.promotion.timeline != 0))
+    WORLD_UNTIL(role_of(old).state != ROLE_YIELDING)
+    ck_assert_msg(promote(old, PROMOTION_FORCED, 0) == KV_OK, "%s", world.command.link.why);
+    WORLD_UNTIL((process_turn(&stalled), !stalled.is_running))
+    ck_assert_int_ne(stalled.err, KV_OK);
+    ck_assert_int_eq(role_of(old).state, ROLE_PRIMARY);
+    ck_assert(role_of(next).state != ROLE_PRIMARY && role_of(next).state != ROLE_RELEASING);
+    free(stalled.stack);
+    world_end();
+}
+END_TEST
+
 /* A full archive stops growing although the primary runs, out of reach. */
 START_TEST(a_full_archive_gives_no_second_primary)
 {
@@ -1237,6 +1257,7 @@ int main(void)
     tcase_add_test(c, a_withdrawn_offer_cannot_be_accepted);
     tcase_add_test(c, a_forced_promotion_fences_a_primary_that_yields);
     tcase_add_test(c, a_restore_of_a_drill_ends_with_it);
+    tcase_add_test(c, a_promotion_that_was_overtaken_takes_no_writes);
     tcase_add_test(c, a_full_archive_gives_no_second_primary);
     tcase_add_test(c, a_repeated_promotion_fences_the_old_primary);
     tcase_add_test(c, a_restarted_archiver_answers_a_switchover);
