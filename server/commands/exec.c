@@ -141,9 +141,10 @@ static void grant_allowance(struct exec *x, enum kv_op op, const struct kv_slice
 {
     constexpr uint32_t ARGUMENT_SHARE = 16384; /* By default that is 512 bytes. */
     uint64_t base_bytes = server_limits.entry_memory_bytes;
-    bool is_clients_write = x->is_write && (x->is_metered || op == KV_OP_TXN);
+    bool holds_commands = kv_op_route(op) == KV_CMD_ROUTE_TXN && !kv_op_is_redis(op);
+    bool is_clients_write = x->is_write && (x->is_metered || holds_commands);
     if (x->may_reserve && is_clients_write && entry_has(x, ENTRY_MEMORY_ALLOWANCE)) x->allowance_bytes = base_bytes;
-    if (x->allowance_bytes == 0 || op == KV_OP_TXN) return;
+    if (x->allowance_bytes == 0 || holds_commands) return;
     for (uint32_t i = 0; i < arg_count; i++) x->allowance_bytes += 2 * args[i].size + base_bytes / ARGUMENT_SHARE;
 }
 

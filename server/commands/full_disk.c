@@ -62,6 +62,13 @@ bool command_needs_budget(enum kv_op op, const struct kv_slice *args, uint32_t a
     return !is_free_in_redis && command_adds_data(op, args, arg_count);
 }
 
+uint64_t command_stager(enum kv_op op, const struct kv_slice *args, uint32_t arg_count)
+{
+    struct txn_step step;
+    bool is_chunk = op == KV_OP_TXSTAGE && arg_count == 2 && txn_step_parse(args[1], &step);
+    return is_chunk && (step.flags & TXN_STEP_NEEDS_BUDGET) != 0 ? step.id.nonce[0] : 0;
+}
+
 enum write_source command_source(enum kv_op op)
 {
     enum kv_cmd_route route = kv_op_route(op);

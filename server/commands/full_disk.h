@@ -11,6 +11,8 @@ bool command_adds_data(enum kv_op op, const struct kv_slice *args, uint32_t arg_
 /* A keyspace's budget (eviction/quota.h) refuses the same commands, except those that Redis allows over `maxmemory`,
  * such as WATCH, GETEX and RENAME. A script is judged by what it calls. */
 bool command_needs_budget(enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
+/* Returns the nonce of the large command of which this is a chunk, or 0 if it is no chunk that needs the budget. */
+uint64_t command_stager(enum kv_op op, const struct kv_slice *args, uint32_t arg_count);
 /* Whose write an entry is. */
 enum write_source { WRITE_OF_CLIENT, WRITE_OF_TXN, WRITE_OF_UPKEEP };
 enum write_source command_source(enum kv_op op);

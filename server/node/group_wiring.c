@@ -141,7 +141,7 @@ static void observe(const struct applying *a)
     if (x->op_count > 0 && a->command->op == KV_OP_KVRESTORE) expiry_observe_restore(g, a->command);
     if (g->w->replicas->has_budgets) quota_observe(a);
     unowned_observe(a);
-    missing_keys_observe(a);
+    if (a->command->op != KV_OP_KVEXPIRE) missing_keys_observe(a); /* An expired key was missing already. */
     locks_observe(g, a->command->op, x->ops, x->op_count);
 }
 

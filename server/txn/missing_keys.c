@@ -110,11 +110,10 @@ void missing_keys_add_tokens(struct group *g, const struct command *c, struct ex
     kv_buf_free(&reply);
 }
 
-/* Removing an expired row changes nothing, because the key was missing already. */
 void missing_keys_observe(const struct applying *a)
 {
     struct missing_keys *m = a->g->w->txn->missing_keys;
-    if (is_empty(m) || a->command->op == KV_OP_KVEXPIRE) return;
+    if (is_empty(m)) return;
     for (const struct store_op *op = a->x->ops; op < a->x->ops + a->x->op_count; op++) {
         if (op->row.class != STORE_DATA || op->kind == STORE_DELETE_RANGE) continue;
         uint64_t hash = kv_hash64(op->row.key, 0);

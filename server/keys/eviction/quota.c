@@ -11,7 +11,6 @@
 #include "server/cluster/net/peer_codec.h"
 #include "server/cluster/nodes.h"
 #include "server/commands/full_disk.h"
-#include "server/commands/txn/txn_step.h"
 #include "server/keys/eviction/growth.h"
 #include "server/keys/eviction/uses.h"
 #include "server/keys/eviction/victims.h"
@@ -562,14 +561,6 @@ static bool adds_data(const struct kv_request *b)
     return command_source(b->op) != WRITE_OF_UPKEEP && command_needs_budget(b->op, b->args, b->arg_count);
 }
 
-/* (4). Returns the nonce of the large command of which this is a chunk, or 0 if it is none that needs the budget. */
-static uint64_t stager_of(const struct kv_request *b)
-{
-    struct txn_step step;
-    bool is_chunk = b->op == KV_OP_TXSTAGE && txn_step_parse(b->args[1], &step);
-    return is_chunk && (step.flags & TXN_STEP_NEEDS_BUDGET) != 0 ? step.id.nonce[0] : 0;
-}
-
 /* (4). Another leader's command has the overdraft if its partition has grown after the keyspace was full. */
 static bool must_give_way(const struct quota *q, const struct group *g, uint64_t stager)
 {
@@ -587,7 +578,7 @@ static bool must_give_way(const struct quota *q, const struct group *g, uint64_t
 bool quota_lacks_room(struct group *g, const struct request *r)
 {
     struct quota *q = quota_of(g->w, g->descriptor.keyspace);
-    uint64_t stager = stager_of(&r->body);
+    uint64_t stager = command_stager(r->body.op, r->body.args, r->body.arg_count);
     if (q == NULL || (q->room_bytes > 0 && stager == 0) || partition_is_locked(g) || !adds_data(&r->body)) return false;
     if (stager != 0 && q->surveyed_in != g->w->turns) survey(g->w, q, worker_event_now_ns(g->w));
     look_again(g->w, q);
@@ -616,7 +607,7 @@ enum kv_err quota_admit(struct group *g, const struct request *r)
     if (adds) look_again(g->w, q);
     if (adds && is_spent(q) && source == WRITE_OF_CLIENT) return KV_OVER_BUDGET;
     if (quota_lacks_room(g, r)) return KV_THROTTLED;
-    uint64_t stager = stager_of(b);
+    uint64_t stager = command_stager(b->op, b->args, b->arg_count);
     if (must_give_way(q, g, stager)) return is_spent(q) ? KV_OVER_BUDGET : KV_THROTTLED;
     if (stager != 0) {
         q->overdrawer = stager;

@@ -99,7 +99,7 @@ bool access_may_add_events(const struct worker *w, struct access_caller *caller)
 /* clang-format off */
 static const struct {
     enum { BY_RIGHT, NO_KEY, FIRST_KEY, ALL_KEYS, COMPARES, USAGE, COUNTS, SCANS, FEED, TRANSACTION, PUBLISHES,
-           HOT_KEYS } form;
+           HOT_KEYS, LISTS_USERS, EDITS_USERS } form;
     const char *command;
 } natives[KV_OP_REDIS_MORE] = {
     [KV_OP_KVGET] = {FIRST_KEY, "get"},       [KV_OP_KVSIBLINGS] = {FIRST_KEY, "get"},
@@ -112,7 +112,8 @@ static const struct {
     [KV_OP_KVAWAIT] = {NO_KEY, "wait"},       [KV_OP_KVUSAGE] = {USAGE, "memory"},
     [KV_OP_KVCOUNT] = {COUNTS, "dbsize"},     [KV_OP_KVPUBLISH] = {PUBLISHES, "publish"},
     [KV_OP_KVSCAN] = {SCANS, nullptr},        [KV_OP_KVWATCH] = {FEED, nullptr},
-    [KV_OP_TXN] = {TRANSACTION, nullptr},     [KV_OP_KVHOT] = {HOT_KEYS, "info"}};
+    [KV_OP_TXN] = {TRANSACTION, nullptr},     [KV_OP_KVHOT] = {HOT_KEYS, "info"},
+    [KV_OP_ACCESSLIST] = {LISTS_USERS, nullptr}, [KV_OP_ACCESSEDIT] = {EDITS_USERS, nullptr}};
 /* clang-format on */
 
 static bool refuse(struct admission *a, enum kv_err err, struct kv_slice why)
@@ -176,14 +177,14 @@ static struct kv_slice prefix_of_scan(const struct worker *w, const struct kv_re
     return kv_slice(prefix.data, prefix.size < KV_SHORT_KEY_BYTES_MAX ? prefix.size : KV_SHORT_KEY_BYTES_MAX);
 }
 
-/* An operation without a row in `natives` is judged by the right that it needs. */
+/* An operation that counts as no Redis command is judged by the right that it needs. */
 static bool permit_by_right(struct admission *a, const struct kv_request *q)
 {
     struct need need = need_of(q);
     bool asks_for_definition = need.scope == NEED_NAMED && need.right == RIGHT_READ;
     if (need.scope == NEED_NOTHING || need.scope == NEED_EVENTS || asks_for_definition) return true;
-    if (q->op == KV_OP_ACCESSLIST && !permit_acl(a, "list")) return false;
-    if (q->op == KV_OP_ACCESSEDIT && !(permit_acl(a, "setuser") && permit_acl(a, "deluser"))) return false;
+    if (natives[q->op].form == LISTS_USERS && !permit_acl(a, "list")) return false;
+    if (natives[q->op].form == EDITS_USERS && !(permit_acl(a, "setuser") && permit_acl(a, "deluser"))) return false;
     if (need.scope == NEED_MONITOR || (need.scope == NEED_KEYSPACE && need.right == RIGHT_READ))
         return permit_as(a, q->keyspace, "info", nullptr, 0);
     return permit(
@@ -200,7 +201,9 @@ static bool permit_request(struct admission *a, const struct kv_request *q)
     struct kv_slice first = count > 0 ? args[0] : none, second = count > 1 ? args[1] : none;
     const char *name = natives[q->op].command;
     switch (natives[q->op].form) {
-    case BY_RIGHT: break;
+    case BY_RIGHT:
+    case LISTS_USERS:
+    case EDITS_USERS: break;
     case NO_KEY: return permit_as(a, in, name, nullptr, 0);
     case FIRST_KEY: return permit_as(a, in, name, &first, 1);
     case ALL_KEYS: return permit_as(a, in, name, args, count);
