@@ -257,6 +257,10 @@ START_TEST(a_pipeline_joins_a_batch_and_keeps_its_order)
         }
         kv_buf_printf(&s.out, "INCR a\r\n");
         kv_buf_printf(&expected, ":%d\r\n", ++n);
+        /* The network may cut the pipeline, so no batch begins before all of it has arrived. */
+        struct worker *leader = cluster_worker(cluster, leader_of("a"));
+        if (round == 0)
+            leader->txn->pacing.lanes[TXN_LANE_CHEAP].rest_until_ns = worker_event_now_ns(leader) + KV_MS(5);
         socket_flush(&s);
         RUN_UNTIL(s.in.size >= expected.size)
         ck_assert(kv_slice_eq(kv_buf_slice(&s.in), kv_buf_slice(&expected)));
