@@ -76,6 +76,25 @@ def waiting_writes_count_and_take_turns():
     until("the memory is back", lambda: used() < LIMIT // 16)
 
 
+def blocking_commands_outlast_waiting_writes():
+    """The writes take more than the third of the limit from which on other commands wait."""
+    key, waiting, arriving, writers = "queue" * 60, Redis(), Redis(), [Redis() for _ in range(120)]
+    waiting.send("BLPOP", key, 0)
+    until("the consumer waits", lambda: admin.info("blocked_clients") == 1)
+    kvctl("fault", "delay", "50ms")
+    admin.send("RPUSH", key, "first", "second")
+    for c in writers:
+        c.send("SET", "file", MB[:60000])
+    arriving.send("BLPOP", key, 0)
+    replies = [waiting.read(), arriving.read()]
+    kvctl("fault", "clear")
+    assert admin.read() == 2 and all(c.read() == b"OK" for c in writers)
+    assert sorted(reply[1] for reply in replies if type(reply) is list) == [b"first", b"second"], replies
+    for c in (waiting, arriving, *writers):
+        c.close()
+    until("the memory is back", lambda: used() < LIMIT // 16)
+
+
 def a_message_counts_once():
     clients = [Redis() for _ in range(60)]
     for c in clients:
@@ -161,6 +180,6 @@ def it_is_reported():
     assert "client-evicted" in log and "transaction-evicted" in log and "protocol=native" not in log
 
 
-run(ordinary_load_is_spared, waiting_writes_count_and_take_turns, a_message_counts_once, stalled_subscribers,
-    unread_replies, unfinished_commands, queued_commands, subscriptions, unfinished_uploads,
-    transactions_are_refused_whole, it_is_reported)
+run(ordinary_load_is_spared, waiting_writes_count_and_take_turns, blocking_commands_outlast_waiting_writes,
+    a_message_counts_once, stalled_subscribers, unread_replies, unfinished_commands, queued_commands, subscriptions,
+    unfinished_uploads, transactions_are_refused_whole, it_is_reported)

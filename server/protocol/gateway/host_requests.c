@@ -114,9 +114,11 @@ static size_t cost_of(const struct kv_request *request)
 }
 
 /* Requests leave most of limit.client_memory to input, replies and commits. Another node's request is refused only if
- * it comes from a client, and only later than those of this node, since it cannot wait in its socket. */
+ * it comes from a client, and only later than those of this node, since it cannot wait in its socket. Nor can the
+ * attempt of a blocking command, whose connection is already charged for its arguments. */
 static bool lacks_memory(const struct conn *c, const struct kv_request *body, size_t cost)
 {
+    if (c->gate.is_parked) return false;
     uint64_t limit_bytes = c->h->w->budget.limit_bytes;
     if (cost == 0 || c->h->request_bytes <= (c->gate.is_node ? limit_bytes / 3 * 2 : limit_bytes / 3)) return false;
     return !c->gate.is_node || body->order != KV_ORDER_NONE || kv_op_route(body->op) == KV_CMD_ROUTE_KEYS;
