@@ -107,8 +107,10 @@ static enum kv_err answered(struct txn_driver *d, uint32_t first, struct txn_ans
 static void begin_steps(struct txn_listing_attempt *a, enum stage stage, enum txn_phase phase)
 {
     struct txn_driver *d = &a->driver;
+    const struct request *r = a->member->request;
+    uint32_t key_count = r != nullptr && a->member->plan.is_divided ? r->body.arg_count : 0;
     a->stage = stage;
-    d->deadline_ns = worker_event_now_ns(d->w) + d->w->config->resp_deadline;
+    d->deadline_ns = worker_event_now_ns(d->w) + d->w->config->resp_deadline + KV_MS(key_count / KEYS_PER_MILLISECOND);
     txn_driver_begin(d, phase, 0, d->slot_count);
 }
 
