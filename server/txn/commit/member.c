@@ -226,6 +226,7 @@ enum kv_err txn_member_run(struct txn_member *m, const struct txn_plan *plan, st
     uint64_t now_ns = env_now_ns(w->env);
     txn_pacing_spent(&w->txn->pacing, lane, m->habit, began_ns, now_ns);
     if (now_ns - began_ns > KV_MS(1)) worker_clock_forget(w);
+    m->has_paused_node |= now_ns - began_ns > w->config->raft_election;
 
     if (txn_listings_wanted_keys(&m->listings) != NULL) m->share_max = 1; /* A listing runs in a batch alone. */
     m->is_unrecorded = needs_no_record(m);

@@ -49,6 +49,7 @@ struct txn_member {
     bool runs_alone;        /* It is a plain command of a pipeline, and too large for a batch. */
     bool is_reader;         /* It runs without locks, and validates what it has read. */
     bool has_met_full_disk; /* Its locks claim to add no data, and it fails if its scripts add any. */
+    bool has_paused_node;   /* An execution of it has held the event loop for longer than raft.election. */
     uint32_t attempt_count, conflict_count, yield_count;
     uint32_t miss_round_count; /* So many of its executions have lacked a key or an element. */
     uint32_t share_max;        /* Its two-phase batch may have at most so many members. */

@@ -205,12 +205,27 @@ static void regroup_after_one_phase(struct coordinator *c, enum kv_err err, bool
     }
 }
 
+/* A pause of this node renews the wait of its requests (request/patience.h). A member that has caused the pause, and
+ * may have lost its locks by it, would thus pause the node again and again. */
+static void end_patience_after_pause(struct coordinator *c)
+{
+    kv_list_each(at, &c->batch.members)
+    {
+        struct txn_member *m = txn_member_at(at);
+        if (!m->has_paused_node || m->request == nullptr) continue;
+        m->patient_ns = m->request->patient_ns = 0;
+        if (c->err == KV_NOT_FOUND && !txn_member_has_time(m))
+            txn_member_fail(m, TXN_BUSY("it ran for so long that it lost its locks; next: divide it"));
+    }
+}
+
 enum commit_event do_regroup(struct coordinator *c)
 {
     bool was_sent = c->batch.is_committing;
     assert(c->err != KV_OK);
     coordinator_pin(c, true); /* A reply may charge the budget. */
     if (was_sent) txn_batch_end_commit(&c->batch);
+    end_patience_after_pause(c);
     if (c->machine.mode == COMMIT_ONE_PHASE) regroup_after_one_phase(c, c->err, was_sent);
     else if (c->err == KV_CONFLICT || c->err == KV_NOT_FOUND) regroup_after_conflict(c);
     else regroup_after_error(c, c->err);

@@ -2,6 +2,7 @@
 #include "server/txn/commit/driver.h"
 #include "server/txn/locks/locks.h"
 #include "server/txn/txn.h"
+#include "tests/sim/world/env_sim_impl.h"
 #include "tests/unit/sim/commands.h"
 
 /* A node whose event loop stands still is busy, not dead: it keeps its leaderships and links, for a bounded time. */
@@ -273,6 +274,48 @@ START_TEST(a_lock_is_excused_for_raft_busy_max)
 }
 END_TEST
 
+static uint32_t long_executions;
+
+/* In a keyspace with a budget, each execution of a write asks this hook once. */
+static bool take_long(struct worker *w, uint32_t)
+{
+    long_executions++;
+    cluster_host(cluster, w->node_id)->lag += KV_SECONDS(15);
+    return false;
+}
+
+/* The execution outlasts the locks, as that of a DEL with very many keys does on a slow machine. */
+START_TEST(a_transaction_does_not_stall_its_node_again_and_again)
+{
+    static struct group_hooks hooks;
+    char keys[2][16], line[64];
+    struct answer a = {};
+    start((struct cluster_options){.nodes = 3, .tune = never_quiet});
+    (void)ask(1, "KSSET default BUDGET 1000000000,none");
+    ck_assert_int_eq(last.err, KV_OK);
+    run_ms(1000);
+    key_led_by(2, keys[0]);
+    key_led_by(3, keys[1]);
+    (void)snprintf(line, sizeof line, "MSET %s 1 %s 1", keys[0], keys[1]);
+    ck_assert_str_eq(ask(1, line), "+OK\r\n");
+    run_ms(1000);
+    hooks = *cluster_worker(cluster, 1)->hooks;
+    hooks.budgets.is_spent = take_long;
+    cluster_worker(cluster, 1)->hooks = &hooks;
+    long_executions = 0;
+    connection_number = 1;
+    (void)snprintf(line, sizeof line, "DEL %s %s", keys[0], keys[1]);
+    send_line(1, line, &a);
+    while (!a.done && long_executions <= 3) run_ms(100);
+    ck_assert_msg(a.done, "it has run %u times", long_executions);
+    ck_assert(long_executions > 0 && a.err != KV_OK && a.applied == KV_APPLIED_NO);
+    (void)snprintf(line, sizeof line, "EXISTS %s %s", keys[0], keys[1]);
+    ck_assert_str_eq(ask(2, line), ":2\r\n");
+    kv_buf_free(&a.text);
+    finish();
+}
+END_TEST
+
 START_TEST(a_script_may_use_its_time_at_another_node)
 {
     char key[16];
@@ -320,4 +363,4 @@ SHARED_START_MAIN("busy", ((struct cluster_options){.nodes = 3, .tune = never_qu
                   a_stall_lengthens_no_lease, a_pipeline_of_long_commands_lets_ticks_through,
                   a_backlog_of_replies_costs_no_link, a_backlog_of_requests_costs_no_link, a_stall_costs_no_lock,
                   a_script_may_use_its_time_at_another_node, a_lock_is_excused_for_raft_busy_max,
-                  a_deadline_grows_by_a_second_for_20000_keys)
+                  a_transaction_does_not_stall_its_node_again_and_again, a_deadline_grows_by_a_second_for_20000_keys)
