@@ -104,6 +104,15 @@ def a_late_end_of_input_loses_no_write():
     assert admin("GETDEL", "late") == b"40"
 
 
+def a_client_without_replies_is_not_slowed_down():
+    """It waits for no reply, so it cannot have timed out. Its writes must still share their commits."""
+    count, syncs = 2000, admin.info("kvd_log_syncs")
+    data = b"CLIENT REPLY OFF\r\n" + b"INCR late\r\n" * count
+    assert replies(data, before_start=stall, before_end=lambda: time.sleep(0.4)) == []
+    assert admin.info("kvd_log_syncs") - syncs < count // 4
+    assert admin("GETDEL", "late") == b"%d" % count
+
+
 def a_client_that_has_timed_out_writes_no_more():
     for copies, resets in (1, False), (1, True), (20, False):
         client = Redis(tls=TLS)
@@ -210,7 +219,7 @@ def no_connection_is_left():
 
 
 run(commands, transactions, long_pipelines, a_late_end_of_input_loses_no_write,
-    a_client_that_has_timed_out_writes_no_more, a_client_that_closes_at_once_loses_no_write,
-    blocking_commands_are_cancelled, elements_that_are_there_are_popped,
+    a_client_without_replies_is_not_slowed_down, a_client_that_has_timed_out_writes_no_more,
+    a_client_that_closes_at_once_loses_no_write, blocking_commands_are_cancelled, elements_that_are_there_are_popped,
     a_closed_client_pops_nothing, subscribers_get_what_was_published, subscriptions_end, http_requests, watches_end,
     websocket_requests_are_answered, no_connection_is_left)

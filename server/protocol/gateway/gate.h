@@ -72,6 +72,7 @@ struct gate {
     bool is_stranger;   /* set by the gate while nobody has shown a right to be here: closed after a while */
     bool is_node;       /* set by the gate: what comes is of all its clients, and limited where they are */
     bool closing;       /* set by the gate: close when `out` is sent and nothing is pending */
+    bool is_silent;     /* The gate sets it before a flush if the client has turned its replies off. */
     const struct gate_services *services;
 
     uint64_t id;       /* of the connection; not reused until a restart, and other nodes give other ids */

@@ -56,13 +56,14 @@ void host_note_input(struct conn *c)
     if (may_be_old && c->open && w->env->ops->is_hung_up(w->env, &c->socket)) host_note_departure(c);
 }
 
-/* A socket that is closed answers data with a reset. While no reply is due, as after CLIENT REPLY OFF, the writes begin
- * one at a time. */
+/* A socket that is closed answers data with a reset. A client that has turned its replies off cannot have timed out.
+ * While no reply is due for another reason, the writes begin one at a time. */
 void host_watch_departure(struct conn *c)
 {
     struct env *env = c->h->w->env;
     assert(c->departure == DEPARTURE_DOUBTED && c->open);
-    if (env->ops->acked_bytes != nullptr && env->ops->acked_bytes(env, &c->socket) > c->departed_bytes) {
+    bool has_acked = env->ops->acked_bytes != nullptr && env->ops->acked_bytes(env, &c->socket) > c->departed_bytes;
+    if (has_acked || c->gate.is_silent) {
         c->departure = DEPARTURE_LISTENING;
         c->order.pause = ORDER_PAUSES_NONE;
     } else if (c->written_bytes == c->departed_bytes && host_io_unsent_bytes(c) == 0) {

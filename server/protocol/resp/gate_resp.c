@@ -489,6 +489,7 @@ static bool resp_input_ended(struct gate *g)
 
 static void resp_seal(struct gate *g)
 {
+    g->is_silent = resp_conn(g)->mode == RESP_REPLY_OFF;
     if (resp_is_tracking(resp_conn(g))) resp_tracking_send(g);
 }
 
