@@ -69,7 +69,7 @@ enum txn_step_flag {
     TXN_STEP_FLUSHES = 0x400000,
     TXN_STEP_REHEARSAL = 32, /* TXFETCH, never sent: check neither locks nor versions */
 
-    TXN_STEP_NEEDS_BUDGET = 0x400000, /* TXSTAGE: a keyspace that is full refuses its command. */
+    TXN_STEP_NEEDS_BUDGET = 0x800000, /* TXSTAGE: a keyspace that is full refuses its command. */
 
     /* The following flags belong to transactions with votes (txn_vote.h). */
     TXN_STEP_VOTE = 0x400,         /* The row is a vote; the TXLOCK casts one; the TXFORGET deletes some. */
