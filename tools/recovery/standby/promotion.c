@@ -366,7 +366,8 @@ static enum kv_err primary_resume(struct standby *s, struct promotion *p)
     role->is_drill = false;
     role->was_promoted = role->wants_archiver = true;
     role_leave_replay(role, ROLE_PRIMARY);
-    if (err == KV_OK) err = role_write(l, &s->row, kv_str(""));
+    if (err == KV_OK && (err = role_write(l, &s->row, kv_str(""))) != KV_OK)
+        return archive_explain(l, err, UNDECIDED_TEXT, "; next: run this again");
     if (err == KV_OK) err = pairing_revoke(l);
     if (err == KV_OK) err = s->ops->spread_role(s);
     return err == KV_OK ? handover_await_partitions(l, true) : err;

@@ -966,6 +966,9 @@ START_TEST(a_promotion_that_was_overtaken_takes_no_writes)
     stalled.promotion.kind = PROMOTION_SWITCHOVER;
     WORLD_UNTIL((process_turn(&stalled), stalled.promotion.timeline != 0))
     WORLD_UNTIL(role_of(old).state != ROLE_YIELDING)
+    /* The old site's follower starts just now, and may change the role under the first attempt. */
+    if (promote(old, PROMOTION_FORCED, 0) != KV_OK)
+        ck_assert_ptr_nonnull(strstr(world.command.link.why, "next: run this again"));
     ck_assert_msg(promote(old, PROMOTION_FORCED, 0) == KV_OK, "%s", world.command.link.why);
     WORLD_UNTIL((process_turn(&stalled), !stalled.is_running))
     ck_assert_int_ne(stalled.err, KV_OK);
