@@ -255,7 +255,7 @@ static enum kv_err complete(struct standby *s)
 }
 
 /* A site that is being promoted has not published its addresses, so a forced promotion elsewhere may be unable to ask
- * it. It therefore looks at the archive once more before it takes writes. An archive that fails to answer is no news. */
+ * it. It therefore looks at the archive once more before it takes writes, and goes on if that does not answer. */
 static enum kv_err timeline_confirm(struct standby *s, const struct promotion *p)
 {
     struct archive_link *l = s->replay.link;
