@@ -123,14 +123,15 @@ k job list -o json >"$T/jobs" || die "job list"
 expect_nothing "job list leaves sagas out" jq 'select(.kind == "saga")' "$T/jobs"
 expect_nothing "no lock is left" k txn list -o json
 
-# A transaction holds its first lock while the only replica of its second key is down.
+# A transaction holds a lock while the only replica of one of its keys is slow. It would take no lock if that
+# replica were down.
 k keyspace create single --partition range:m --replicas 1 >/dev/null || die "create"
 leader() { k explain put "$1" --keyspace single -o json | jq '.asked[0].leader'; }
 near=$(leader a) far=$(leader z)
 [ "$near" != "$far" ] || die "both partitions are on node $near"
-cluster kill "$far"
-{ echo SELECT single && seq 10 | sed 's/.*/MSET a 1 z 1/'; } >"$T/blocked"
+k fault delay 200ms "$far" >/dev/null || die "fault delay"
+{ echo SELECT single && seq 100 | sed 's/.*/MSET a 1 z 1/'; } >"$T/blocked"
 redis-cli -h "127.0.0.$near" -p "$P" <"$T/blocked" >/dev/null 2>&1 &
 started="$started $!"
-is_listed() { kvctl txn list --keyspace single --timeout 300ms -o json | grep -q '"prepared".*"keys":\["a"\]'; }
-until_ok 10 is_listed || die "txn list"
+is_listed() { kvctl txn list --keyspace single --timeout 3s -o json | grep -q '"prepared".*"keys":\["[az]"\]'; }
+until_ok 20 is_listed || die "txn list"
